@@ -1,6 +1,5 @@
 // Measures what a lock costs. Times depend on the machine: compare ratios.
-import { execFileSync, fork } from 'node:child_process';
-import { once } from 'node:events';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg, release, tmpdir, totalmem, type } from 'node:os';
 import { join } from 'node:path';
@@ -8,28 +7,33 @@ import { cleanUp, onEnd } from '../shared/cleanup.mjs';
 import { readOptions } from '../shared/options.mjs';
 import { root } from '../shared/root.mjs';
 import { SERVERS } from '../shared/servers.mjs';
+import { table } from '../shared/table.mjs';
 import { DEFAULT_SUITES, loadSuite, SUITES } from './suites/index.mjs';
 import { place, placement } from './support/placement.mjs';
 import { withRoundTrip } from './support/round-trip.mjs';
+import { request, startWorker } from './support/worker.mjs';
 
-const ROUND_TRIPS = '0,2,20';
-const names = Object.keys(SUITES);
+/** In earlier versions, an AsyncLocalStorage slows every promise of its process. */
+const MIN_NODE_FOR_PAGE = 24;
+const names = Object.keys(SUITES).filter((name) => name !== 'against');
 
 const usage = `Usage: npm run bench [-- options]
 
 Options:
+  --against <commit>  compares the working tree with a commit, on Redis
   --only <a,b>        runs only these of: ${DEFAULT_SUITES.join(', ')}
                       or of those that do not run by default: ${names.filter((name) => SUITES[name].onRequest).join(', ')}
-  --round-trip <a,b>  round trips that a proxy adds, in ms (default: ${ROUND_TRIPS})
-  --quick             fewer and shorter rounds: shows whether it works, not how fast
+  --round-trip <a,b>  round trips that a proxy adds, in ms, instead of each suite's own
+  --quick             few rounds and no warm-up: shows whether it works, not how fast
   --json <file>       also writes the results to a file
   --from <file>       reads the results from such a file instead of measuring
-  --page              writes all figures and charts of docs/performance.md; needs a complete run
+  --page              writes all figures and charts of docs/performance.md; needs a complete run on Node ${MIN_NODE_FOR_PAGE} or later
   --help              this text`;
 
 const definitions = {
+  against: { type: 'string' },
   only: { type: 'string' },
-  'round-trip': { type: 'string', default: ROUND_TRIPS },
+  'round-trip': { type: 'string' },
   quick: { type: 'boolean', default: false },
   json: { type: 'string' },
   from: { type: 'string' },
@@ -37,13 +41,27 @@ const definitions = {
 };
 const options = readOptions(usage, definitions, check);
 
-function check({ only, quick, page, 'round-trip': roundTrips }) {
+function check({ against, only, from, quick, page, 'round-trip': roundTrips }) {
   const unknown = only?.split(',').find((name) => !names.includes(name));
   if (unknown !== undefined) return `There is no benchmark "${unknown}". There are: ${names.join(', ')}.`;
-  if (!/^\d+(,\d+)*$/.test(roundTrips))
-    return `--round-trip takes whole milliseconds, such as ${ROUND_TRIPS}, not "${roundTrips}".`;
-  if (page && (only || quick)) return '--page needs a complete run: leave out --only and --quick.';
+  if (roundTrips !== undefined && !/^\d+(,\d+)*$/.test(roundTrips))
+    return `--round-trip takes whole milliseconds, such as 0,2,20, not "${roundTrips}".`;
+  if (against && (only || roundTrips)) return '--against has its own scenarios: leave out --only and --round-trip.';
+  if (page && (against || only || quick))
+    return '--page needs a complete run: leave out --against, --only and --quick.';
+  if (page) return checkNodeForPage(from ? readRun(from).machine.node : `Node ${process.version}`);
   return undefined;
+}
+
+function checkNodeForPage(node) {
+  const major = Number(node.match(/\d+/)[0]);
+  return major < MIN_NODE_FOR_PAGE
+    ? `--page needs a run on Node ${MIN_NODE_FOR_PAGE} or later, not on ${node}.`
+    : undefined;
+}
+
+function readRun(file) {
+  return JSON.parse(readFileSync(file, 'utf8'));
 }
 
 async function main() {
@@ -59,16 +77,16 @@ async function main() {
 }
 
 async function replay(file) {
-  const run = JSON.parse(readFileSync(file, 'utf8'));
+  const run = readRun(file);
   for (const [name, result] of Object.entries(run.results)) {
     const { title, print } = await loadSuite(name);
-    console.log(`\n== ${title} (${name})\n\n${print(result)}`);
+    console.log(`\n== ${title} (${name})\n\n${print(result, table)}`);
   }
   return run;
 }
 
 async function measure() {
-  const wanted = options.only?.split(',') ?? DEFAULT_SUITES;
+  const wanted = options.against ? ['against'] : (options.only?.split(',') ?? DEFAULT_SUITES);
   const servers = [...new Set(wanted.flatMap((name) => SUITES[name].servers))];
   installServers(servers);
 
@@ -82,28 +100,36 @@ async function measure() {
 
   const folder = mkdtempSync(join(tmpdir(), 'lock-bench-'));
   onEnd(() => rmSync(folder, { recursive: true, force: true }));
-  const { urls, networks } = await startServers(servers, wanted, processors);
-  const common = { quick: options.quick, sqliteFile: join(folder, 'locks.sqlite'), ...urls, networks };
+  const { urls, networks } = await startServers(servers, new Set(wanted.flatMap(roundTripsOf)), processors);
+  const sqliteFile = join(folder, 'locks.sqlite');
+  const common = { quick: options.quick, commit: options.against, processors, folder, sqliteFile, ...urls };
 
   const results = {};
   const problems = [];
   for (const name of wanted) {
-    const { title, print, oneCaller = false } = await loadSuite(name);
+    const { title, print } = await loadSuite(name);
     console.log(`\n== ${title} (${name})\n`);
     const start = performance.now();
-    const { result, error } = await runApart(name, { ...common, processors: oneCaller ? processors : undefined });
-    if (error) {
-      problems.push(`${name} failed: ${error}`);
-      continue;
+    const context = { ...common, networks: roundTripsOf(name).map((roundTrip) => networks.get(roundTrip)) };
+    try {
+      const result = await runApart(name, context);
+      results[name] = result;
+      problems.push(...(result.problems ?? []));
+      console.log(`${print(result, table)}\n(${secondsSince(start)} s)`);
+    } catch (error) {
+      problems.push(`${name} failed: ${error.message}`);
     }
-    results[name] = result;
-    problems.push(...(result.problems ?? []));
-    console.log(`${print(result)}\n(${secondsSince(start)} s)`);
   }
   return { machine, busy, quick: options.quick, seconds: secondsSince(started), results, problems };
 }
 
 const secondsSince = (start) => Math.round((performance.now() - start) / 1000);
+
+function roundTripsOf(suite) {
+  const { roundTrips } = SUITES[suite];
+  if (roundTrips === undefined) return [];
+  return options['round-trip']?.split(',').map(Number) ?? roundTrips;
+}
 
 /** Installs the servers for which the environment has no URL. */
 function installServers(names) {
@@ -119,7 +145,7 @@ function installServers(names) {
  *
  * @returns the direct `urls`, and `networks`: the same URLs for each round trip
  */
-async function startServers(servers, suites, processors) {
+async function startServers(servers, roundTrips, processors) {
   // Child processes inherit the placement.
   if (processors) place(process.pid, processors.servers);
   const urls = {};
@@ -127,26 +153,18 @@ async function startServers(servers, suites, processors) {
     const { variable, start } = SERVERS[name];
     urls[`${name}Url`] = process.env[variable] ?? (await start({ durable: true }));
   }
-  const networks = [];
-  if (suites.some((name) => SUITES[name].roundTrips)) {
-    for (const roundTrip of options['round-trip'].split(',').map(Number))
-      networks.push({ roundTrip, ...(await withRoundTrip(urls, roundTrip)) });
-  }
+  const networks = new Map();
+  for (const roundTrip of roundTrips)
+    networks.set(roundTrip, { roundTrip, urls: await withRoundTrip(urls, roundTrip) });
   if (processors) place(process.pid, processors.all);
   return { urls, networks };
 }
 
 /** Runs a suite in a process of its own, so that it inherits neither the heap nor the compiled code of another. */
 function runApart(name, context) {
-  const child = fork(join(root, 'tools/benchmark/support/child.mjs'), {
-    execArgv: ['--expose-gc'],
-    stdio: ['ignore', 2, 2, 'ipc'],
-  });
-  onEnd(() => child.kill());
-  if (context.processors) place(child.pid, context.processors.client);
-  child.send({ file: new URL(`./suites/${name}.mjs`, import.meta.url).href, context });
-  const ended = once(child, 'exit').then(([code]) => ({ error: `its process exited with ${code}` }));
-  return Promise.race([once(child, 'message').then(([message]) => message), ended]);
+  const worker = startWorker(new URL('support/suite.worker.mjs', import.meta.url));
+  onEnd(() => worker.kill());
+  return request(worker, 'run', { name, context }).finally(() => worker.kill());
 }
 
 function describeMachine() {
@@ -158,7 +176,17 @@ function describeMachine() {
     memory: `${Math.round(totalmem() / 2 ** 30)} GB`,
     system: `${type()} ${release()}`,
     node: `Node ${process.version}`,
-    packages: ['@nestjs/core', 'ioredis', 'redlock', 'redis-semaphore', 'better-sqlite3', 'pg', 'mysql2', 'etcd3']
+    packages: [
+      '@nestjs/core',
+      'ioredis',
+      'redis-semaphore',
+      '@verrou/core',
+      'redlock',
+      'murlock',
+      'pg',
+      'mysql2',
+      'etcd3',
+    ]
       .map((name) => `${name} ${installed(name)}`)
       .join(', '),
   };

@@ -1,8 +1,45 @@
-import { redisStore } from 'nestjs-distributed-lock/redis';
-import { oursOn } from '../support/locks-app.mjs';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { importLibrary } from '../support/builds.mjs';
+import { redlockUrls, sqliteDriver, zookeeperAddress } from './connections.mjs';
 
-export const ours = ({ redisUrl }) => oursOn(redisStore({ url: redisUrl, prefix: 'bench' }));
+const STORE_OPTIONS = {
+  memory: () => undefined,
+  redis: ({ redisUrl }) => ({ url: redisUrl, prefix: 'bench' }),
+  redlock: (context) => ({ urls: redlockUrls(context), prefix: 'bench' }),
+  postgres: ({ postgresUrl }) => ({ connection: postgresUrl }),
+  mysql: ({ mysqlUrl }) => ({ connection: mysqlUrl }),
+  sqlite: ({ sqliteFile }) => ({ filename: sqliteFile, driver: sqliteDriver() }),
+  etcd: ({ etcdUrl }) => ({ hosts: etcdUrl, prefix: 'bench' }),
+  zookeeper: (context) => ({ connectionString: zookeeperAddress(context), root: '/bench' }),
+};
 
-/** Each release gives the key to the caller who has waited longest, in whichever process. */
-export const oursWithoutHandOff = ({ redisUrl }) =>
-  oursOn(redisStore({ url: redisUrl, prefix: 'bench-fair' }), { handOff: { max: 0 } });
+/**
+ * Creates a `LockModule` on `store`.
+ *
+ * @param build the folder of another commit's build; the default is the working tree
+ * @param moduleOptions options that differ from the defaults
+ */
+export async function lockModule(context, { store, build, moduleOptions }) {
+  const { LockModule } = await importLibrary('', build);
+  const { [`${store}Store`]: createStore } = await importLibrary(`/${store}`, build);
+  return LockModule.forRoot({ store: createStore(STORE_OPTIONS[store](context)), ...moduleOptions });
+}
+
+/** Creates the decorator that locks a method by its parameter `id`. */
+export async function lockDecorator({ build }) {
+  const { DistributedLock } = await importLibrary('', build);
+  return DistributedLock('order:<id>');
+}
+
+export default async function (context, contestant) {
+  const { LockService } = await importLibrary('', contestant.build);
+  class App {}
+  Module({ imports: [await lockModule(context, contestant)] })(App);
+  const app = await NestFactory.createApplicationContext(App, { logger: ['error', 'warn'], abortOnError: false });
+  const locks = app.get(LockService);
+  return {
+    withLock: (key, body, options) => (options ? locks.withLock(key, options, body) : locks.withLock(key, body)),
+    close: () => app.close(),
+  };
+}

@@ -10,15 +10,16 @@ export const THEMES = {
   dark: { text: '#e6edf3', ours: '#56b4e9', others: '#7d8590', base: '#ffffff00' },
 };
 
-const kindOf = (name) => (name.startsWith('ours') ? 'ours' : name.startsWith('bare') ? 'base' : 'others');
+const kindOf = (name) => (name.startsWith('ours') ? 'ours' : /^(bare|no lock)/.test(name) ? 'base' : 'others');
 
 /**
  * Bars beside one another, each with its value.
  *
- * @param bars `{ name, value, label }`, and optionally `kind`, a colour of the theme
+ * @param bars `{ name, value }`
+ * @param format formats a value
  * @returns an SVG
  */
-export function barChart({ title, bars }, theme) {
+export function barChart({ title, bars, format }, theme) {
   const colours = THEMES[theme];
   const chart = init(null, null, { renderer: 'svg', ssr: true, width: WIDTH, height: 60 + BAR * bars.length });
   chart.setOption({
@@ -39,13 +40,13 @@ export function barChart({ title, bars }, theme) {
       {
         type: 'bar',
         barWidth: BAR * 0.6,
-        data: bars.map(({ name, kind, value, label }) => ({
+        data: bars.map(({ name, value }) => ({
           value,
-          label: { formatter: label },
+          label: { formatter: format(value) },
           itemStyle: {
-            color: colours[kind ?? kindOf(name)],
+            color: colours[kindOf(name)],
             borderColor: colours.others,
-            borderWidth: (kind ?? kindOf(name)) === 'base' ? 1.5 : 0,
+            borderWidth: kindOf(name) === 'base' ? 1.5 : 0,
           },
         })),
         label: { show: true, position: 'right', color: colours.text, fontSize: 12 },

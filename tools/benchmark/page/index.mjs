@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { format } from 'prettier';
+import prettier from 'prettier';
 import { barChart, THEMES } from './chart.mjs';
 import { DEFAULT_SUITES, loadSuite } from '../suites/index.mjs';
 
@@ -16,7 +16,10 @@ export async function writePage(run, docs) {
     throw new Error('The page needs a complete run without --quick and without problems. It was not changed.');
   const page = join(docs, 'performance.md');
   const folder = join(docs, 'performance');
-  writeFileSync(join(folder, 'run.json'), await format(JSON.stringify(run), { parser: 'json', printWidth: 120 }));
+  writeFileSync(
+    join(folder, 'run.json'),
+    await prettier.format(JSON.stringify(run), { parser: 'json', printWidth: 120 }),
+  );
 
   const warning = run.busy ? '\n\n**The machine was busy during this run.**' : '';
   let text = between(readFileSync(page, 'utf8'), 'machine', Object.values(run.machine).join(' · ') + warning);
@@ -34,15 +37,15 @@ export async function writePage(run, docs) {
   writeFileSync(page, text);
 }
 
-/** Aligns the first column to the left and the others to the right. Omits targets, which are for contributors. */
+/** Aligns the first column to the left and the others to the right. */
 function markdownTable(head, rows) {
-  const line = (cells) => `| ${cells.filter((_, column) => head[column] !== 'target').join(' | ')} |`;
+  const line = (cells) => `| ${cells.join(' | ')} |`;
   return [line(head), line(head.map((_, column) => (column === 0 ? '---' : '--:'))), ...rows.map(line)].join('\n');
 }
 
-const picture = (file, { title, bars }) => `<picture>
+const picture = (file, { title, bars, format }) => `<picture>
   <source media="(prefers-color-scheme: dark)" srcset="performance/${file}.dark.svg">
-  <img alt="${title}: ${bars.map(({ name, label }) => `${name} ${label}`).join(', ')}" src="performance/${file}.light.svg">
+  <img alt="${title}: ${bars.map(({ name, value }) => `${name}: ${format(value)}`).join('; ')}" src="performance/${file}.light.svg">
 </picture>`;
 
 function between(text, name, content) {

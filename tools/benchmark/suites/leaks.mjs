@@ -1,10 +1,7 @@
 import { Redis } from 'ioredis';
-import { memoryStore } from 'nestjs-distributed-lock/memory';
-import { redisStore } from 'nestjs-distributed-lock/redis';
-import { setTimeout } from 'node:timers/promises';
-import { table } from '../../shared/table.mjs';
+import { openContestant, ours } from '../contestants/index.mjs';
 import { mb } from '../support/format.mjs';
-import { locksApp } from '../support/locks-app.mjs';
+import { heapUsed } from '../support/heap.mjs';
 
 export const title = 'What is left of many keys, each used once';
 
@@ -14,18 +11,18 @@ const AT_ONCE = 100;
 /** Two bytes a key on the memory store: what V8 keeps for itself varies by about as much. */
 const ALLOWED = 2 * 2 ** 20;
 
-export async function run({ redisUrl }) {
-  const onMemory = await measure(memoryStore(), ON_MEMORY);
-  const client = new Redis(redisUrl);
+export async function run(context) {
+  const onMemory = await measure('memory', ON_MEMORY, context);
+  const client = new Redis(context.redisUrl);
   const before = await client.dbsize();
-  const onRedis = await measure(redisStore({ url: redisUrl, prefix: 'leaks' }), ON_REDIS);
+  const onRedis = await measure('redis', ON_REDIS, context);
   onRedis.redisKeys = { before, after: await client.dbsize() };
   await client.quit();
   return { memory: onMemory, redis: onRedis, problems: [...problemsOf({ memory: onMemory, redis: onRedis })] };
 }
 
-async function measure(store, count) {
-  const { locks, close } = await locksApp(store);
+async function measure(store, count, context) {
+  const locks = await openContestant(ours(store), context);
   const use = async (from, to) => {
     for (let first = from; first < to; first += AT_ONCE) {
       await Promise.all(
@@ -40,16 +37,8 @@ async function measure(store, count) {
   await use(20_000, 20_000 + count);
   const seconds = (performance.now() - start) / 1000;
   const after = await heapUsed();
-  await close();
+  await locks.close();
   return { locks: count, seconds, heap: { before, after } };
-}
-
-async function heapUsed() {
-  for (let turn = 0; turn < 3; turn += 1) {
-    await setTimeout(20);
-    globalThis.gc();
-  }
-  return process.memoryUsage().heapUsed;
 }
 
 function* problemsOf(results) {
@@ -62,11 +51,11 @@ function* problemsOf(results) {
   }
 }
 
-export function print(result) {
+export function print(result, render) {
   const rows = ['memory', 'redis'].map((name) => {
     const { locks, seconds, heap, redisKeys } = result[name];
     const keys = redisKeys === undefined ? ['–', '–'] : [redisKeys.before, redisKeys.after];
     return [name, locks, `${seconds.toFixed(1)} s`, mb(heap.before), mb(heap.after), ...keys];
   });
-  return table(['store', 'locks', 'took', 'heap before', 'heap after', 'keys before', 'keys after'], rows);
+  return render(['store', 'locks', 'took', 'heap before', 'heap after', 'keys before', 'keys after'], rows);
 }

@@ -1,59 +1,38 @@
-import { table } from '../../shared/table.mjs';
-import { failed, rateOf, Workers } from '../support/contended.mjs';
-import { times, whole } from '../support/format.mjs';
-import { onEachNetwork } from '../support/round-trip.mjs';
-import { atLeast } from '../support/target.mjs';
+import { ours, PEERS } from '../contestants/index.mjs';
+import { contended, describeLoad } from '../scenarios/contended.mjs';
+import { ms } from '../support/format.mjs';
 
 export const title = 'Permits, compared with a mutex';
 
-const PROCESSES = 4;
-const LOAD = { callers: 5, hold: 10 };
+const LOAD = { processes: 4, callers: 5, holdMs: 10 };
 const PERMITS = 5;
-const REDIS_TARGET = 4;
-const NAMES = [
-  'ours (redis)',
-  'redis-semaphore',
-  'ours (postgres)',
-  'ours (mysql)',
-  'ours (sqlite)',
-  'ours (etcd)',
-  'ours (zookeeper)',
-];
+const STORES = ['redis', 'postgres', 'mysql', 'sqlite', 'etcd', 'zookeeper'];
+const CONTESTANTS = {
+  'redis-semaphore': PEERS['redis-semaphore'],
+  ...Object.fromEntries(STORES.map((store) => [`ours, ${store}`, ours(store)])),
+};
 
+/** Measures each row once, which shows large differences only. Without a spread, it reports no ratios. */
 export async function run(context) {
-  // The rate is counted from `start`, when the queue has formed.
-  const [start, end] = context.quick ? [0, 200] : [200, 1_000];
-  const workers = new Workers(PROCESSES);
+  const start = contended({ ...LOAD, durationMs: context.quick ? 300 : 1_000 });
   const rows = [];
-  for (const [name, network] of onEachNetwork(NAMES, context.networks)) {
-    await workers.open(name, { ...context, ...network });
-    const mutex = (await workers.run(LOAD, end)).flat();
-    const permits = (await workers.run({ ...LOAD, options: { permits: PERMITS } }, end)).flat();
-    rows.push({
-      name,
-      roundTrip: network.roundTrip,
-      mutex: rateOf(mutex, start, end),
-      permits: rateOf(permits, start, end),
-      failed: failed([...mutex, ...permits]).length,
-    });
+  for (const [name, contestant] of Object.entries(CONTESTANTS)) {
+    for (const { roundTrip, urls } of context.networks) {
+      if (contestant.store === 'sqlite' && roundTrip > 0) continue;
+      const runner = await start(contestant, { ...context, ...urls });
+      await runner.warmUp();
+      const [turn] = runner.phases;
+      const mutex = await turn();
+      const permits = await turn(PERMITS);
+      await runner.stop();
+      rows.push({ name, roundTrip, mutex: mutex.rate, permits: permits.rate });
+    }
   }
-  await workers.stop();
-  return { rows, problems: workers.problems };
+  return rows;
 }
 
-export const print = ({ rows }, render = table) =>
+export const print = (rows, render) =>
   render(
-    [
-      `${PROCESSES} processes × ${LOAD.callers} callers, held ${LOAD.hold} ms`,
-      ...['round trip', 'mutex, holds/s', `${PERMITS} permits, holds/s`, 'rate to the mutex', 'target', 'failed'],
-    ],
-    rows.map(({ name, roundTrip, mutex, permits, failed }) => [
-      name,
-      `${roundTrip} ms`,
-      whole(mutex),
-      whole(permits),
-      times(permits / mutex),
-      name === 'ours (redis)' ? atLeast(REDIS_TARGET, permits / mutex) : '',
-      failed,
-    ]),
+    [describeLoad(LOAD), 'round trip', 'mutex, holds/s', `${PERMITS} permits, holds/s`],
+    rows.map(({ name, roundTrip, mutex, permits }) => [name, ms(roundTrip), Math.round(mutex), Math.round(permits)]),
   );

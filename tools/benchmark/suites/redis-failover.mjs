@@ -4,8 +4,7 @@ import { Redis } from 'ioredis';
 import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
 import 'reflect-metadata';
-import { quantile, sum } from '../support/statistics.mjs';
-import { table } from '../../shared/table.mjs';
+import { median, sum } from '../support/statistics.mjs';
 import { ms } from '../support/format.mjs';
 import { startRedisSentinel } from '../support/redis-sentinel.mjs';
 
@@ -111,14 +110,11 @@ function summarize(rounds) {
     lost: total('lost'),
     roundsWithLoss: rounds.filter(({ lost }) => lost > 0).length,
     refused: total('refused'),
-    outageMs: quantile(
-      rounds.map(({ outage }) => outage),
-      0.5,
-    ),
+    outageMs: median(rounds.map(({ outage }) => outage)),
   };
 }
 
-export function print({ failovers, results }) {
+export function print({ failovers, results }, render) {
   const rows = Object.entries(results).map(([name, { held, lost, roundsWithLoss, refused, outageMs }]) => [
     name,
     failovers,
@@ -129,7 +125,7 @@ export function print({ failovers, results }) {
     ms(outageMs),
   ]);
   const head = ['', 'failovers', 'held at it', 'held twice', 'failovers with such', 'refused before', 'no locks for'];
-  return `${table(head, rows)}
+  return `${render(head, rows)}
 
 The master is killed at the moment at which an acquire is answered, while ${CALLERS} callers acquire. Held twice: another process gets the
 lock after the failover while its first holder goes on holding it. No locks for: from the master's death to the next lock (median), with

@@ -1,33 +1,49 @@
-import { table } from '../../shared/table.mjs';
-import { REDIS_LOCKS } from '../contestants/redis-locks.mjs';
-import { times, us, whole } from '../support/format.mjs';
-import { uncontended } from '../support/uncontended.mjs';
+import { Redis } from 'ioredis';
+import { bare, ours, PEERS } from '../contestants/index.mjs';
+import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
+import { ratio, us } from '../support/format.mjs';
+import { geomean } from '../support/statistics.mjs';
+import { runTrials } from '../support/trials.mjs';
 
 export const title = 'Redis: free keys, compared with other libraries';
-export const oneCaller = true;
 
-const NAMES = ['bare pair', ...REDIS_LOCKS];
-const IN_FLIGHT = 64;
+const BASELINE = 'bare pair';
+const CONTESTANTS = { [BASELINE]: bare('redis'), ours: ours('redis'), ...PEERS };
 
 export async function run(context) {
-  const serial = await uncontended(NAMES, context, { rounds: 21, turnMs: 40, warmUpMs: 500 });
-  const parallel = await uncontended(NAMES, context, { rounds: 11, turnMs: 80, warmUpMs: 300, inFlight: IN_FLIGHT });
-  return { serial, parallel };
+  const client = new Redis(context.redisUrl);
+  const scenario = freeKeys({ serverCpu: () => cpuTime(client) });
+  const samples = await runTrials(scenario, CONTESTANTS, context, { trials: 5, rounds: 36 });
+  await client.quit();
+  return samples;
 }
 
-export const print = ({ serial, parallel }, render = table) =>
-  render(
-    ['', 'one caller', 'time to the bare pair', `${IN_FLIGHT} in flight, locks/s`, 'rate to the bare pair'],
-    serial.map(({ name, microseconds, ratio }, index) => [
-      name,
-      us(microseconds),
-      times(ratio),
-      whole(1e6 / parallel[index].microseconds),
-      times(1 / parallel[index].ratio),
-    ]),
-  );
+/** Returns the CPU time that Redis has used, in µs. */
+async function cpuTime(client) {
+  const info = await client.info('cpu');
+  const seconds = (field) => Number(info.match(`${field}:(.+)`)[1]);
+  return (seconds('used_cpu_user') + seconds('used_cpu_sys')) * 1e6;
+}
 
-export const chart = ({ parallel }) => ({
-  title: `Free keys, ${IN_FLIGHT} in flight: rate to the bare pair (more is better)`,
-  bars: parallel.map(({ name, ratio }) => ({ name, value: 1 / ratio, label: times(1 / ratio) })),
+export function print(samples, render) {
+  const table = (heading, metric, serverMetric) =>
+    render(
+      [heading, 'time per lock', 'ratio', 'Redis CPU per lock'],
+      Object.entries(samples).map(([name, sample]) => [
+        name,
+        us(geomean(sample[metric])),
+        ratio(sample[metric], samples[BASELINE][metric]),
+        us(geomean(sample[serverMetric])),
+      ]),
+    );
+  return [
+    table('one caller', 'oneCallerUs', 'oneCallerServerUs'),
+    table(`${IN_FLIGHT} in flight`, 'inFlightUs', 'inFlightServerUs'),
+  ].join('\n\n');
+}
+
+export const chart = (samples) => ({
+  title: `Free keys, ${IN_FLIGHT} in flight: time per lock (less is better)`,
+  bars: Object.entries(samples).map(([name, { inFlightUs }]) => ({ name, value: geomean(inFlightUs) })),
+  format: us,
 });

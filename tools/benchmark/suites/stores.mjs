@@ -1,42 +1,36 @@
-import { table } from '../../shared/table.mjs';
-import { times, us } from '../support/format.mjs';
-import { atMost } from '../support/target.mjs';
-import { uncontended } from '../support/uncontended.mjs';
+import { bare, ours } from '../contestants/index.mjs';
+import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
+import { ratio, us } from '../support/format.mjs';
+import { geomean } from '../support/statistics.mjs';
+import { runTrials } from '../support/trials.mjs';
 
-export const title = 'A free key on each store, one caller';
-export const oneCaller = true;
+export const title = 'Other stores: free keys, compared with bare commands';
 
-/** Each store, preceded by its baseline. */
-const PAIRS = [
-  ['bare pair', 'ours (redis)'],
-  ['bare quorum', 'ours (redlock)'],
-  ['bare upsert and delete (postgres)', 'ours (postgres)'],
-  ['bare upsert and delete (mysql)', 'ours (mysql)'],
-  ['bare rows', 'ours (sqlite)'],
-  ['bare put and delete (etcd)', 'ours (etcd)'],
-  ['bare create, read and delete (zookeeper)', 'ours (zookeeper)'],
-];
-
-/** Batching must not slow a single call: this is the ratio of Postgres without it. */
-const POSTGRES_TARGET = 1.27;
+/** A complete warm-up would take minutes on the stores that wait for a disk. */
+const maxWarmUpMs = 2_000;
+const FAST = freeKeys({ maxWarmUpMs });
+const SLOW = freeKeys({ maxWarmUpMs, oneCallerCalls: 30, inFlightCalls: 4 * IN_FLIGHT });
+const SCENARIOS = { redlock: FAST, postgres: SLOW, mysql: SLOW, sqlite: FAST, etcd: SLOW, zookeeper: SLOW };
 
 export async function run(context) {
-  const rows = [];
-  for (const names of PAIRS) {
-    const [bare, ours] = await uncontended(names, context, { rounds: 9, turnMs: 60, warmUpMs: 400 });
-    rows.push({ ...ours, baseline: bare.name });
+  const stores = {};
+  for (const [store, scenario] of Object.entries(SCENARIOS)) {
+    const contestants = { bare: bare(store), ours: ours(store) };
+    stores[store] = await runTrials(scenario, contestants, context, { trials: 3, rounds: 8 });
   }
-  return { rows };
+  return stores;
 }
 
-export const print = ({ rows }, render = table) =>
-  render(
-    ['', 'acquire and release', 'time to the baseline', 'target', 'baseline'],
-    rows.map(({ name, microseconds, ratio, baseline }) => [
-      name,
-      us(microseconds),
-      times(ratio),
-      name === 'ours (postgres)' ? atMost(POSTGRES_TARGET, ratio) : '',
-      baseline,
-    ]),
-  );
+export function print(stores, render) {
+  const table = (heading, metric) =>
+    render(
+      [`${heading}, time per lock`, 'ours', 'bare commands', 'ratio'],
+      Object.entries(stores).map(([store, samples]) => [
+        store,
+        us(geomean(samples.ours[metric])),
+        us(geomean(samples.bare[metric])),
+        ratio(samples.ours[metric], samples.bare[metric]),
+      ]),
+    );
+  return [table('one caller', 'oneCallerUs'), table(`${IN_FLIGHT} in flight`, 'inFlightUs')].join('\n\n');
+}

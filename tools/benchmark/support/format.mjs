@@ -1,8 +1,11 @@
-// A figure without samples is NaN, or null in a run's file.
-const shown = (text) => (value) => (Number.isFinite(value) ? text(value) : '–');
+import { ratioOf } from './statistics.mjs';
 
-export const us = shown((value) => `${value.toFixed(value < 10 ? 2 : 1)} µs`);
-export const ms = shown((value) => `${value.toFixed(value < 10 ? 2 : 0)} ms`);
-export const times = shown((value) => `${value.toFixed(2)} ×`);
-export const whole = shown((value) => value.toFixed(0));
-export const mb = shown((bytes) => `${(bytes / 2 ** 20).toFixed(1)} MB`);
+export const number = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 }).format;
+export const us = (value) => `${number(value)} µs`;
+export const ms = (value) => `${number(value)} ms`;
+export const mb = (bytes) => `${(bytes / 2 ** 20).toFixed(1)} MB`;
+
+export const times = ({ estimate, low, high }) => `${estimate.toFixed(2)} × (${low.toFixed(2)}–${high.toFixed(2)})`;
+
+/** Formats the ratio of two samples, with its confidence interval. */
+export const ratio = (values, baseline) => (values === baseline ? 'baseline' : times(ratioOf(values, baseline)));

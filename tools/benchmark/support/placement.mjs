@@ -2,10 +2,10 @@ import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 
 /**
- * Processors of their own for the servers and for the one process that calls them. Where the scheduler puts both on one
- * processor a call takes half as long as on two, and which of the two it will be differs from one connection to the
- * next: without this, one contestant's luck is another's ratio. `undefined` where there is only one processor, or no
- * `taskset` (Linux has it).
+ * Divides the CPUs between the servers and the measured process. The time of a call depends on whether both run on one
+ * CPU, and the scheduler would decide that differently for each contestant.
+ *
+ * @returns `undefined` if there is only one CPU, or no `taskset` (Linux has it)
  */
 export function placement() {
   if (availableParallelism() < 2) return undefined;

@@ -20,9 +20,3 @@ export async function withRoundTrip(urls, roundTrip) {
   if (proxied === undefined) throw new Error(`The proxy for a round trip of ${roundTrip} ms did not start.`);
   return proxied;
 }
-
-/** Lists each contestant on each network. SQLite has no network, so it runs only without a round trip. */
-export const onEachNetwork = (names, networks) =>
-  names.flatMap((name) =>
-    networks.filter(({ roundTrip }) => roundTrip === 0 || name !== 'ours (sqlite)').map((network) => [name, network]),
-  );

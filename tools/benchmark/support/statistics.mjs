@@ -1,9 +1,17 @@
-/** The value that a share of all values does not exceed: `quantile(waits, 0.99)`. */
-export function quantile(values, share) {
-  const sorted = Float64Array.from(values).sort();
-  return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? NaN;
+import jStat from 'jstat';
+
+export const { geomean, mean, median, percentile, sum } = jStat;
+
+/**
+ * Estimates the ratio of two paired samples, with Student's t interval over the logarithms of the pairs' ratios. With
+ * geometric means, unlike medians, the mean of the ratios equals the ratio of the means that are printed beside it.
+ *
+ * @param values one value for each trial
+ * @param baseline the values of the baseline in the same trials
+ */
+export function ratioOf(values, baseline, confidence = 0.95) {
+  const logs = values.map((value, trial) => Math.log(value / baseline[trial]));
+  const center = mean(logs);
+  const [low, high] = jStat.tci(center, 1 - confidence, logs).map(Math.exp);
+  return { estimate: Math.exp(center), low, high };
 }
-
-export const median = (values) => quantile(values, 0.5);
-
-export const sum = (values) => values.reduce((total, value) => total + value, 0);

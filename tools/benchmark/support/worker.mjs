@@ -3,7 +3,8 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 
 /** Starts a worker. It inherits the CPUs of this process, and exits with it. */
-export const startWorker = (file) => fork(file, { serialization: 'advanced', stdio: ['ignore', 2, 2, 'ipc'] });
+export const startWorker = (file) =>
+  fork(file, { execArgv: ['--expose-gc'], serialization: 'advanced', stdio: ['ignore', 2, 2, 'ipc'] });
 
 /** Runs a command in a worker, and resolves to its result. A worker takes one request at a time. */
 export async function request(worker, command, parameters) {
@@ -19,6 +20,13 @@ export async function request(worker, command, parameters) {
   } finally {
     listening.abort();
   }
+}
+
+/** Runs a worker's command `close`, and waits for its exit, which would otherwise disturb the next measurement. */
+export async function stopWorker(worker) {
+  await request(worker, 'close');
+  worker.disconnect();
+  await once(worker, 'exit');
 }
 
 /** Serves requests in a worker. `commands` are async functions by name. */

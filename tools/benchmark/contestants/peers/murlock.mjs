@@ -1,17 +1,23 @@
-import { createRequire } from 'node:module';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { MurLock, MurLockModule, MurLockService } from 'murlock';
 import { POLL, TTL } from './settings.mjs';
 
-const require = createRequire(import.meta.url);
-const { MurLockModule, MurLockService } = require('murlock');
-// It brings a Nest of its own.
-const ofMurlock = createRequire(require.resolve('murlock'));
-const { Module } = ofMurlock('@nestjs/common');
-const { NestFactory } = ofMurlock('@nestjs/core');
+export const lockModule = ({ redisUrl }) =>
+  MurLockModule.forRoot({
+    redisOptions: { url: redisUrl },
+    wait: POLL,
+    maxAttempts: 1,
+    blocking: true,
+    // With 'none', murlock 4.4 passes every message to Nest's logger, which would count against it.
+    logLevel: 'error',
+  });
 
-export default async function ({ redisUrl }) {
+export const lockDecorator = () => MurLock(TTL, 'id');
+
+export default async function (context) {
   class App {}
-  const options = { redisOptions: { url: redisUrl }, wait: POLL, maxAttempts: 1, blocking: true, logLevel: 'none' };
-  Module({ imports: [MurLockModule.forRoot(options)] })(App);
+  Module({ imports: [lockModule(context)] })(App);
   const app = await NestFactory.createApplicationContext(App, { logger: ['error'], abortOnError: false });
   const locks = app.get(MurLockService);
   return {

@@ -1,13 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { Etcd3 } from 'etcd3';
-import { etcdStore } from 'nestjs-distributed-lock/etcd';
-import { oursOn } from '../support/locks-app.mjs';
 
 /**
  * The least that a lock in etcd can do, under a lease that is there already: a transaction that puts a key, and its
  * deletion. It cannot wait.
  */
-export async function bareEtcd({ etcdUrl }) {
+export default async function ({ etcdUrl }) {
   const client = new Etcd3({ hosts: etcdUrl });
   const lease = client.lease(60);
   const id = await lease.grant();
@@ -33,5 +31,3 @@ export async function bareEtcd({ etcdUrl }) {
     },
   };
 }
-
-export const oursEtcd = ({ etcdUrl }) => oursOn(etcdStore({ hosts: etcdUrl, prefix: 'bench' }));

@@ -1,13 +1,12 @@
-import Database from 'better-sqlite3';
 import { randomBytes } from 'node:crypto';
-import { sqliteStore } from 'nestjs-distributed-lock/sqlite';
-import { oursOn } from '../support/locks-app.mjs';
+import { sqliteDriver } from '../connections.mjs';
 
 /** The least that a lock in SQLite can do: one row in, one row out. It cannot wait, nor does it expire. */
-export async function bareSqlite({ sqliteFile }) {
+export default async function ({ sqliteFile }) {
+  const Database = sqliteDriver();
   const database = new Database(`${sqliteFile}-bare`);
-  database.pragma('journal_mode = WAL');
-  database.pragma('synchronous = NORMAL');
+  database.exec('PRAGMA journal_mode = WAL');
+  database.exec('PRAGMA synchronous = NORMAL');
   database.exec('CREATE TABLE IF NOT EXISTS lock (key TEXT PRIMARY KEY, owner TEXT NOT NULL) WITHOUT ROWID');
   const insert = database.prepare('INSERT OR IGNORE INTO lock VALUES (?, ?)');
   const remove = database.prepare('DELETE FROM lock WHERE key = ? AND owner = ?');
@@ -21,8 +20,6 @@ export async function bareSqlite({ sqliteFile }) {
         remove.run(key, owner);
       }
     },
-    close: async () => database.close(),
+    close: async () => void database.close(),
   };
 }
-
-export const oursSqlite = ({ sqliteFile }) => oursOn(sqliteStore({ filename: sqliteFile }));

@@ -1,10 +1,8 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { postgresStore } from 'nestjs-distributed-lock/postgres';
 import pg from 'pg';
-import { oursOn } from '../support/locks-app.mjs';
 
 /** The least that a lock table can do, on a warm pool: one upsert, one delete, prepared as ours are. */
-export async function barePostgresRows({ postgresUrl }) {
+export default async function ({ postgresUrl }) {
   const pool = new pg.Pool({ connectionString: postgresUrl });
   await pool.query('CREATE TABLE IF NOT EXISTS bare_lock (key bytea PRIMARY KEY, owner text, expires_at timestamptz)');
   const take = {
@@ -27,5 +25,3 @@ export async function barePostgresRows({ postgresUrl }) {
     close: () => pool.end(),
   };
 }
-
-export const oursPostgres = ({ postgresUrl }) => oursOn(postgresStore({ connection: postgresUrl }));

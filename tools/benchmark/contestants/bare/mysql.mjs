@@ -1,10 +1,8 @@
 import { createHash, randomBytes } from 'node:crypto';
 import mysql from 'mysql2/promise';
-import { mysqlStore } from 'nestjs-distributed-lock/mysql';
-import { oursOn } from '../support/locks-app.mjs';
 
 /** The least that a lock table can do, on a warm pool: one upsert, one delete. */
-export async function bareMysqlRows({ mysqlUrl }) {
+export default async function ({ mysqlUrl }) {
   const pool = mysql.createPool(mysqlUrl);
   await pool.query(
     'CREATE TABLE IF NOT EXISTS bare_lock (lock_key BINARY(32) PRIMARY KEY, owner CHAR(32), expires_at DATETIME(6))',
@@ -26,5 +24,3 @@ export async function bareMysqlRows({ mysqlUrl }) {
     close: () => pool.end(),
   };
 }
-
-export const oursMysql = ({ mysqlUrl }) => oursOn(mysqlStore({ connection: mysqlUrl }));

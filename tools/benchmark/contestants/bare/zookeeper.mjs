@@ -1,17 +1,14 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import zookeeper from 'node-zookeeper-client';
-import { zookeeperStore } from 'nestjs-distributed-lock/zookeeper';
-import { oursOn } from '../support/locks-app.mjs';
+import { zookeeperAddress } from '../connections.mjs';
 
 const EPHEMERAL_SEQUENTIAL = 3;
 const PERSISTENT = 0;
 
-const addressIn = (url) => url.replace(/^zookeeper:\/\//, '');
-
 /** The least that a lock in ZooKeeper can do: create an entry, read the queue, delete the entry. It cannot wait. */
-export async function bareZookeeper({ zookeeperUrl }) {
-  const client = zookeeper.createClient(addressIn(zookeeperUrl));
+export default async function (context) {
+  const client = zookeeper.createClient(zookeeperAddress(context));
   client.connect();
   await once(client, 'connected');
   const call = (method, ...args) =>
@@ -39,9 +36,6 @@ export async function bareZookeeper({ zookeeperUrl }) {
         await call('remove', path, -1);
       }
     },
-    close: () => client.close(),
+    close: async () => client.close(),
   };
 }
-
-export const oursZookeeper = ({ zookeeperUrl }) =>
-  oursOn(zookeeperStore({ connectionString: addressIn(zookeeperUrl), root: '/bench' }));

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 export const COMPARE_AND_DELETE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1]) or 0";
 
 /** The least that a lock on Redis can do: SET NX PX, and a script that compares and deletes. It cannot wait. */
-export async function bareRedis({ redisUrl }) {
+export default async function ({ redisUrl }) {
   const client = new Redis(redisUrl);
   const sha = await client.script('LOAD', COMPARE_AND_DELETE);
   return {

@@ -1,0 +1,36 @@
+// One of the processes of a contestant in contended.mjs.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { openContestant } from '../contestants/index.mjs';
+import { serve } from '../support/worker.mjs';
+
+let locks;
+
+async function open({ contestant, context }) {
+  locks = await openContestant(contestant, context);
+}
+
+/** Returns when each call was made and held the key, in ms since `start` on the machine's monotonic clock. */
+async function run({ key, start, durationMs, callers, holdMs, permits }) {
+  const now = () => Number(process.hrtime.bigint() - start) / 1e6;
+  const calls = [];
+
+  async function hold(called) {
+    const from = now();
+    // After the end, the queue drains without holding.
+    if (holdMs > 0 && from < durationMs) await sleep(holdMs);
+    calls.push({ called, from, to: now() });
+  }
+
+  async function callRepeatedly() {
+    while (now() < durationMs) {
+      const called = now();
+      await locks.withLock(key, () => hold(called), { wait: Infinity, permits });
+    }
+  }
+
+  await sleep(Math.max(0, -now()));
+  await Promise.all(Array.from({ length: callers }, callRepeatedly));
+  return calls;
+}
+
+serve({ open, run, close: () => locks.close() });

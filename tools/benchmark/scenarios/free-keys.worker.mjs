@@ -1,0 +1,28 @@
+// The process of one contestant in free-keys.mjs.
+import { openContestant } from '../contestants/index.mjs';
+import { serve } from '../support/worker.mjs';
+
+const KEYS_PER_CALLER = 10;
+
+let locks;
+
+async function open({ contestant, context }) {
+  locks = await openContestant(contestant, context);
+}
+
+/** Makes `calls` calls, unless `maxMs` passes first. Returns the elapsed ms. */
+async function run({ callers, calls, maxMs = Infinity }) {
+  let remaining = calls;
+  const start = performance.now();
+  async function callRepeatedly(_, caller) {
+    for (let call = 0; remaining > 0 && performance.now() - start < maxMs; call += 1) {
+      remaining -= 1;
+      // Contestants warm up at the same time, so each process needs its own keys.
+      await locks.withLock(`free:${process.pid}:${caller}:${call % KEYS_PER_CALLER}`, async () => undefined);
+    }
+  }
+  await Promise.all(Array.from({ length: callers }, callRepeatedly));
+  return performance.now() - start;
+}
+
+serve({ open, run, close: () => locks.close() });
