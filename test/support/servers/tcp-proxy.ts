@@ -17,7 +17,7 @@ class Pipe {
   #flush(): void {
     while (this.#queue[0] && this.#queue[0].dueAt <= performance.now()) this.#queue.shift()!.deliver();
     const [next] = this.#queue;
-    this.#timer = next && setTimeout(() => this.#flush(), next.dueAt - performance.now());
+    this.#timer = next && setTimeout(() => this.#flush(), Math.max(0, next.dueAt - performance.now()));
   }
 }
 
