@@ -1,63 +1,50 @@
-/** V8 rehashes smaller maps often enough that their entries can simply be deleted. */
-const LARGE_MAP_SIZE = 256;
-/** The number of deleted keys at which their entries are removed. */
-const MAX_EMPTY_ENTRIES = 256;
+/** A small map is not rebuilt for fewer empty entries than this. */
+const MIN_EMPTY_ENTRIES = 256;
 
 /**
- * A `Map` for keys that are added and deleted frequently while thousands of others remain.
+ * A `Map` for entries that last only as long as a call. It empties an entry instead of deleting it, and is rebuilt when
+ * most entries are empty. That avoids two costs of `Map.prototype.delete()` in V8:
  *
- * V8 leaves a deleted entry in its hash bucket until the table is full, so adding and deleting the same key gets slower
- * each time, costing about 30 µs among 10,000 other keys. This class keeps the entry of a deleted key for a while and
- * reuses it.
+ * - Deletions make V8 replace the hash table, and the old tables of a long-lived map keep their values until a major
+ *   garbage collection. Under load, each minor collection then copies finished calls, and takes 20 ms instead of 1.
+ * - A deleted entry stays in its bucket until the table is replaced, so a key that comes and goes among thousands of
+ *   others gets slower each time.
  */
 export class KeyMap<V extends object> {
-  readonly #entries = new Map<string, V | undefined>();
-  /** Deleted keys that still have an entry. Some may have been set again since. */
-  readonly #emptied = new Set<string>();
+  #entries = new Map<string, V | undefined>();
   #size = 0;
-
-  get size(): number {
-    return this.#size;
-  }
-
-  has(key: string): boolean {
-    return this.get(key) !== undefined;
-  }
 
   get(key: string): V | undefined {
     return this.#entries.get(key);
   }
 
   set(key: string, value: V): void {
-    if (!this.has(key)) this.#size += 1;
+    if (this.get(key) === undefined) this.#size += 1;
     this.#entries.set(key, value);
   }
 
   delete(key: string): void {
-    if (!this.has(key)) return;
+    if (this.get(key) === undefined) return;
     this.#size -= 1;
-    // The last entry is kept too, because V8 allocates a new table whenever a `Map` becomes empty.
-    if (this.#entries.size > 1 && this.#entries.size < LARGE_MAP_SIZE) {
-      this.#entries.delete(key);
-      return;
-    }
     this.#entries.set(key, undefined);
-    if (this.#emptied.add(key).size < MAX_EMPTY_ENTRIES) return;
-    for (const emptied of this.#emptied) if (!this.has(emptied)) this.#entries.delete(emptied);
-    this.#emptied.clear();
+    const empty = this.#entries.size - this.#size;
+    if (empty > Math.max(this.#size, MIN_EMPTY_ENTRIES)) this.#entries = new Map(this.entries());
   }
 
   clear(): void {
     this.#size = 0;
     this.#entries.clear();
-    this.#emptied.clear();
   }
 
-  *[Symbol.iterator](): Generator<[string, V]> {
-    for (const [key, value] of this.#entries) if (value !== undefined) yield [key, value];
+  /** Returns a copy of the entries, in no particular order. */
+  entries(): [string, V][] {
+    const entries: [string, V][] = [];
+    for (const [key, value] of this.#entries) if (value !== undefined) entries.push([key, value]);
+    return entries;
   }
 
-  *values(): Generator<V> {
-    for (const [, value] of this) yield value;
+  /** Returns a copy of the values, in no particular order. */
+  values(): V[] {
+    return this.entries().map(([, value]) => value);
   }
 }

@@ -1,8 +1,9 @@
+import type { Fifo } from '../../utils/fifo.js';
 import type { WaitGroup } from '../../utils/wait-group.js';
 import type { Clock } from '../contract/index.js';
 import type { Cleaner } from './cleaner.js';
-import type { Activity } from './grace-period.js';
 import type { HandOffLimits } from './hand-off.js';
+import type { Hold } from './hold.js';
 import type { LockEventHub } from './lock-events.js';
 import type { LockTracer } from './lock-telemetry.js';
 import type { Watchdog } from './watchdog.js';
@@ -18,7 +19,10 @@ export interface EngineContext {
   readonly cleaner: Cleaner;
   /** Store operations that must finish before the stores are closed. */
   readonly pending: WaitGroup;
-  /** The holds whose release is in flight. Their calls have yet to return, so the shutdown waits for them. */
-  readonly releasing: Set<Activity>;
+  /**
+   * The holds whose release is in flight. Their calls have yet to return, so the shutdown waits for them. A `Set` would
+   * slow down garbage collection: see `KeyMap`.
+   */
+  readonly releasing: Fifo<Hold>;
   tracer: LockTracer | undefined;
 }

@@ -1,3 +1,4 @@
+import type { Queued } from '../../utils/fifo.js';
 import type { Timer } from '../contract/index.js';
 import { LockLostError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import { parseDuration, type Duration } from '../options/duration.js';
@@ -39,7 +40,10 @@ interface HoldOptions {
 }
 
 /** One caller's ownership of one key. */
-export class Hold implements LeaseListener, Activity {
+export class Hold implements LeaseListener, Activity, Queued<Hold> {
+  before: Hold | undefined;
+  behind: Hold | undefined;
+
   readonly request: LockRequest;
   readonly lease: Lease;
   readonly handOffs: number;
@@ -334,7 +338,7 @@ export class Hold implements LeaseListener, Activity {
     }
     this.#end('released');
     this.#caller.emit('released', () => ({ ...this.#about, held: this.#heldFor }));
-    this.context.releasing.add(this);
+    this.context.releasing.push(this);
     try {
       if (await this.#queue.release(this)) return true;
       this.#lostError = new LockLostError(this.key, 'the store no longer had it when it was released');
@@ -342,7 +346,7 @@ export class Hold implements LeaseListener, Activity {
     } catch (cause) {
       this.#caller.emit('releaseFailed', () => ({ ...this.#about, cause }));
     } finally {
-      this.context.releasing.delete(this);
+      this.context.releasing.remove(this);
       this.trace?.ended();
     }
     return false;

@@ -1,5 +1,6 @@
 import { AsyncContext } from '../../utils/async-context.js';
 import { keepAliveUntil } from '../../utils/clock.js';
+import { Fifo } from '../../utils/fifo.js';
 import { KeyMap } from '../../utils/key-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import {
@@ -89,7 +90,7 @@ export class LockEngine implements LockTelemetrySource {
       watchdog: new Watchdog(clock),
       cleaner: new Cleaner(clock),
       pending: new WaitGroup(),
-      releasing: new Set(),
+      releasing: new Fifo(),
       tracer: undefined,
     };
     this.claims = new Claims(this.#context);
@@ -435,7 +436,7 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   #allQueues(): KeyQueue[] {
-    return [...this.#queues.values()].flatMap((queues) => [...queues.values()]);
+    return [...this.#queues.values()].flatMap((queues) => queues.values());
   }
 }
 

@@ -162,7 +162,7 @@ export class MemoryStore implements LockStore {
 
   async list(request: ListRequest): Promise<ListedKey[]> {
     const found: ListedKey[] = [];
-    for (const [key, state] of this.#keys) {
+    for (const [key, state] of this.#keys.entries()) {
       const held = isListed(key, request) ? state.inspect() : undefined;
       if (held !== undefined) found.push({ key, ...held });
       if (found.length === request.limit) break;

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AcquireRequest } from '../../../core/contract/index.js';
 import { onAbort } from '../../../utils/cancellation.js';
+import { KeyMap } from '../../../utils/key-map.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
 
@@ -16,7 +17,7 @@ export class RedisWakeUps {
   /** The ID of this process's channel. Its queue entries contain it. */
   readonly channelId = randomBytes(16).toString('hex');
   /** The waits by owner. */
-  readonly #waits = new Map<string, Wait>();
+  readonly #waits = new KeyMap<Wait>();
 
   constructor(
     private readonly subscriptions: Subscriptions,
