@@ -44,7 +44,11 @@ interface Pass {
 }
 
 const passes = new AsyncContext<Pass>();
-const latestPasses = new WeakMap<ExecutionContext, Pass>();
+/**
+ * The hidden property of an `ExecutionContext` that has its latest pass. A pass refers to its context, so a `WeakMap`
+ * would keep every request in memory until a major garbage collection.
+ */
+const LATEST_PASS = Symbol('latest pass');
 
 function handle(
   interceptor: LockInterceptor,
@@ -76,7 +80,7 @@ function handle(
   });
 
   const pass = { interceptor, outer, request, scope, relay };
-  latestPasses.set(context, pass);
+  Reflect.defineProperty(context, LATEST_PASS, { value: pass, configurable: true });
   passes.run(pass, () => request.run(() => scope.open(() => relay.start(next.handle()))));
 }
 
@@ -91,7 +95,9 @@ function outerPass(interceptor: LockInterceptor, context: ExecutionContext): Pas
   const current = passes.get();
   // An interceptor with callbacks can lose the async context.
   const isCurrent = current?.request.context === context;
-  const nearest = isCurrent ? current : latestPasses.get(context);
+  const nearest = isCurrent
+    ? current
+    : (Object.getOwnPropertyDescriptor(context, LATEST_PASS)?.value as Pass | undefined);
   // A retry takes the place of the earlier pass, even if it starts in the async context of that pass.
   for (let pass = nearest; pass !== undefined; pass = pass.outer)
     if (pass.interceptor === interceptor && (pass.request.hasEnded || !isCurrent)) return pass.outer;
