@@ -5,6 +5,7 @@ import { runInNewContext } from 'node:vm';
 import {
   isLockError,
   LockContendedError,
+  LockUnavailableError,
   LockLostError,
   type Lock,
   type LockOptions,
@@ -285,6 +286,16 @@ describe('wait: 0 behind other callers during an outage', () => {
     await fleet.clock.advance(1_000);
     expect(call).toMatchObject(unavailableAt(2_000));
   });
+});
+
+it('reports a full queue as an outage once the store has gone silent', async () => {
+  await fleet.occupy('a', 10_000);
+  const service = fleet.start(fleet.wrapStore({ inspect: () => new Promise(() => undefined) }));
+  for (const wait of [2_000, 2_000]) fleet.track(service.acquire('a', { wait }));
+  await fleet.clock.advance(500);
+  await expect(service.acquire('a', { maxWaiters: 1 })).rejects.toThrow(LockContendedError);
+  await fleet.clock.advance(1_000);
+  await expect(service.acquire('a', { maxWaiters: 1 })).rejects.toThrow(LockUnavailableError);
 });
 
 it('applies maxWaiters to readers behind a waiting writer', async () => {
