@@ -2,9 +2,9 @@
 import { openContestant } from '../contestants/index.mjs';
 import { serve } from '../support/worker.mjs';
 
-const KEYS_PER_CALLER = 10;
-
 let locks;
+/** Each call has a new key, as it does with the ID of an order. */
+let lastKey = 0;
 
 async function open({ contestant, context }) {
   locks = await openContestant(contestant, context);
@@ -14,11 +14,11 @@ async function open({ contestant, context }) {
 async function run({ callers, calls, maxMs = Infinity }) {
   let remaining = calls;
   const start = performance.now();
-  async function callRepeatedly(_, caller) {
-    for (let call = 0; remaining > 0 && performance.now() - start < maxMs; call += 1) {
+  async function callRepeatedly() {
+    while (remaining > 0 && performance.now() - start < maxMs) {
       remaining -= 1;
       // Contestants warm up at the same time, so each process needs its own keys.
-      await locks.withLock(`free:${process.pid}:${caller}:${call % KEYS_PER_CALLER}`, async () => undefined);
+      await locks.withLock(`free:${process.pid}:${(lastKey += 1)}`, async () => undefined);
     }
   }
   await Promise.all(Array.from({ length: callers }, callRepeatedly));

@@ -7,13 +7,13 @@ import { runTrials } from '../support/trials.mjs';
 export const title = 'Redis: one hot key, compared with other libraries';
 
 const BASELINE = 'redis-semaphore';
-const ON_LOOPBACK = {
+const OURS = {
   ours: ours('redis'),
   'ours, handOff.max: 0': ours('redis', { moduleOptions: { handOff: { max: 0 } } }),
-  ...PEERS,
 };
+const ON_LOOPBACK = { ...OURS, ...PEERS };
 /** All peers poll, so one represents them on a network. */
-const ON_A_NETWORK = { ours: ours('redis'), [BASELINE]: PEERS[BASELINE] };
+const ON_A_NETWORK = { ...OURS, [BASELINE]: PEERS[BASELINE] };
 
 export async function run(context) {
   // One long turn, because the end of a turn cuts off the longest waits of polling callers.

@@ -8,7 +8,13 @@ import { runTrials } from '../support/trials.mjs';
 export const title = 'Redis: free keys, compared with other libraries';
 
 const BASELINE = 'bare pair';
-const CONTESTANTS = { [BASELINE]: bare('redis'), ours: ours('redis'), ...PEERS };
+const CONTESTANTS = {
+  [BASELINE]: bare('redis'),
+  ours: ours('redis'),
+  ...PEERS,
+  // Ours batches concurrent calls, and with this option ioredis does so for the fastest peer.
+  '@verrou/core, auto-pipelining': { ...PEERS['@verrou/core'], clientOptions: { enableAutoPipelining: true } },
+};
 
 export async function run(context) {
   const client = new Redis(context.redisUrl);

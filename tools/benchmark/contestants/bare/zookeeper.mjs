@@ -6,7 +6,7 @@ import { zookeeperAddress } from '../connections.mjs';
 const EPHEMERAL_SEQUENTIAL = 3;
 const PERSISTENT = 0;
 
-/** The least that a lock in ZooKeeper can do: create an entry, read the queue, delete the entry. It cannot wait. */
+/** A plain lock on a new key: create its queue and an entry, read the queue, delete the entry. It cannot wait. */
 export default async function (context) {
   const client = zookeeper.createClient(zookeeperAddress(context));
   client.connect();
@@ -20,12 +20,10 @@ export default async function (context) {
       if (error.getCode() !== zookeeper.Exception.NODE_EXISTS) throw error;
     });
   await make('/bare');
-  const made = new Set();
   return {
     async withLock(key, body) {
       const parent = `/bare/${createHash('sha256').update(key).digest('base64url')}`;
-      if (!made.has(parent)) await make(parent);
-      made.add(parent);
+      await make(parent);
       const name = `${parent}/${randomBytes(16).toString('hex')}-`;
       const path = await call('create', name, Buffer.from(key), undefined, EPHEMERAL_SEQUENTIAL);
       const children = await call('getChildren', parent, undefined);

@@ -3,8 +3,8 @@ import { redisStore } from '@verrou/core/drivers/redis';
 import { Redis } from 'ioredis';
 import { POLL, TTL } from './settings.mjs';
 
-export default async function ({ redisUrl }) {
-  const client = new Redis(redisUrl);
+export default async function ({ redisUrl }, { clientOptions }) {
+  const client = new Redis(redisUrl, clientOptions);
   const locks = new Verrou({ default: 'redis', stores: { redis: { driver: redisStore({ connection: client }) } } });
   return {
     async withLock(key, body) {
