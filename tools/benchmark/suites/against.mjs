@@ -32,7 +32,8 @@ const COMPARISONS = [
   },
   {
     scenario: requests(['service', 'handler']),
-    plan: { trials: 6, rounds: 22 },
+    // The CPU time of a request varies most between processes.
+    plan: { trials: 12, rounds: 22 },
     rows: [
       { label: 'locked service, µs of CPU', metric: 'service', verdicts: TIME },
       { label: 'locked handler, µs of CPU', metric: 'handler', verdicts: TIME },
