@@ -100,7 +100,7 @@ export class RedisLocks implements Releaser {
     return this.keys.slot(key);
   }
 
-  /** Renews leases of one group. The reply says for each whether it was extended. */
+  /** Renews leases of one slot. The reply says for each whether it was extended. */
   renew(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
     return this.#write(
       renewScript,
@@ -167,7 +167,7 @@ export class RedisLocks implements Releaser {
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
-  /** @param expected the required prefix of the lock's value. Default: the owner */
+  /** @param expected the required prefix of the lock's value. Default: `owner:` */
   async #release(key: string, owner: string, expected?: string): Promise<boolean> {
     const args = expected === undefined ? [owner, this.queue()] : [owner, this.queue(), expected];
     // An exclusive owner does not hold a key that is shared.

@@ -66,12 +66,12 @@ export const acquireScript = script('acquire', acquireReply, serverTime, nextFen
  * Leaves the queue. If the owner holds the lock, deletes it and admits the next waiters.
  *
  * KEYS: 1 lock · 2 queue
- * ARGV: 1 owner · 2 queue settings · 3 the required prefix of the lock's value. Default: the owner. Use `owner:0:` to
+ * ARGV: 1 owner · 2 queue settings · 3 the required prefix of the lock's value. Default: `owner:`. Use `owner:0:` to
  * release only a reservation, or '' to release any owner's lock.
  * Returns: 1 if the owner held the lock, 2 if it is held in a shared mode, otherwise 0.
  */
 const releaseBody = `
-local me, settings, prefix = ARGV[1], ARGV[2], ARGV[3] or ARGV[1]
+local me, settings, prefix = ARGV[1], ARGV[2], ARGV[3] or ARGV[1] .. ':'
 local value = redis.call('GET', KEYS[1])
 local has_waiters = redis.call('LLEN', KEYS[2]) > 0
 local reply = 0
