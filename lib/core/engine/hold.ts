@@ -41,6 +41,7 @@ interface HoldOptions {
 
 /** One caller's ownership of one key. */
 export class Hold implements LeaseListener, Activity, Queued<Hold> {
+  // The links in `EngineContext.releasing`.
   before: Hold | undefined;
   behind: Hold | undefined;
 

@@ -403,7 +403,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (this.waiters - this.#freePermits(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
     if (waiter.isOverdue) return this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter);
     if (!waiter.isSingleAttempt) return undefined;
-    // An outage may be over, so it does not refuse a single attempt before the store has been tried again.
+    // An earlier outage may have ended, so only contention refuses a single attempt at once.
     const obstacle = this.#obstacle(waiter);
     return obstacle?.kind === 'contended' ? obstacle : undefined;
   }

@@ -87,7 +87,7 @@ type Guard = <T>(action: () => T) => T | undefined;
 
 /** Wraps a tracer so that its errors go to `onError` and cannot affect a lock. */
 export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => void): LockTracer {
-  const attempt: Guard = (action) => {
+  const guard: Guard = (action) => {
     try {
       return action();
     } catch (error) {
@@ -96,24 +96,24 @@ export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => v
     }
   };
   const guardHold = (trace: HoldTrace | undefined): HoldTrace => ({
-    run: (body) => runOnce(trace, body, attempt),
-    lost: (reason) => attempt(() => trace?.lost(reason)),
-    ended: () => attempt(() => trace?.ended()),
+    run: (body) => runOnce(trace, body, guard),
+    lost: (reason) => guard(() => trace?.lost(reason)),
+    ended: () => guard(() => trace?.ended()),
   });
   const guardWait = (trace: WaitTrace | undefined): WaitTrace => ({
-    granted: (handedOff) => guardHold(attempt(() => trace?.granted(handedOff))),
-    refused: (reason) => attempt(() => trace?.refused(reason)),
+    granted: (handedOff) => guardHold(guard(() => trace?.granted(handedOff))),
+    refused: (reason) => guard(() => trace?.refused(reason)),
   });
-  return { wait: (lock) => guardWait(attempt(() => tracer.wait(lock))) };
+  return { wait: (lock) => guardWait(guard(() => tracer.wait(lock))) };
 }
 
 /** Runs `body` exactly once and returns or throws its outcome, even if the tracer skips it, repeats it or throws. */
-function runOnce<T>(trace: HoldTrace | undefined, body: () => T, attempt: Guard): T {
+function runOnce<T>(trace: HoldTrace | undefined, body: () => T, guard: Guard): T {
   const outcomes: (() => T)[] = [];
   const run = () => {
     if (outcomes.length === 0) outcomes.push(outcomeOf(body));
   };
-  attempt(() => trace?.run(run));
+  guard(() => trace?.run(run));
   run();
   return (outcomes[0] as () => T)();
 }

@@ -71,6 +71,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     return clustered ? CLUSTER_GUARANTEES : GUARANTEES;
   }
 
+  /** It does not use `waitLoop()` and `trackingUnsent()`, whose promises every free key would pay for. */
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const { locks, wakeUps, subscriptions } = this.lifecycle.get();
     const { key, owner, ttl, mode, wait, signal } = request;

@@ -125,8 +125,8 @@ local function parse_holder(text)
   return expiry and {expiry = tonumber(expiry), limit = tonumber(limit), fence = fence, label = label}
 end
 
--- Returns the occupancy by other owners, with their first and last expiry and one label, and the holder that is me.
--- Removes expired and malformed holders.
+-- Returns two values: the occupancy of the other owners, with their first and last expiry and one of their labels,
+-- and the caller's own entry, if any. Removes expired and malformed holders.
 local function read_holders(hash, now, me)
   local others, mine = vacant(), nil
   others.last_expiry, others.label = now, ''
@@ -207,7 +207,7 @@ local function parse_entry(text)
   }
 end
 
--- Returns the text of an owner's entry and its index. It parses none, because each poll scans the queue.
+-- Returns the text of an owner's entry and its index. It only compares prefixes, because each poll scans the queue.
 local function find_entry(queue, owner)
   local prefix = owner .. ':'
   for index, text in ipairs(redis.call('LRANGE', queue.list, 0, -1)) do
