@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
-import { hasServer, serverUrl } from './test/support/servers/binaries.mjs';
+import { hasServer, serverUrl } from './tools/servers/binaries.mjs';
 
 const SERVERS = [
   'redis',

@@ -9,9 +9,10 @@ import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { hasServer } from '../test/support/servers/binaries.mjs';
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
+
+const SQLITE_ADDON = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
 
 const readJson = (file) => JSON.parse(readFileSync(file, 'utf8'));
 const run = (command, env) =>
@@ -75,7 +76,7 @@ const flag = { type: 'boolean' };
 const { values } = parseArgs({ options: { demo: flag, build: flag, sqlite: flag } });
 
 if (!isInstalled(values.demo ? ['tools/demo'] : ['', ...readJson('package.json').workspaces])) install(values);
-if (values.sqlite && !hasServer('better-sqlite3')) buildBetterSqlite3();
+if (values.sqlite && !existsSync(SQLITE_ADDON)) buildBetterSqlite3();
 if (values.build && !isBuilt()) {
   console.error('Building the library …');
   if (!run('node scripts/build.mjs')) fail('The build failed.');

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core';
 import UPNG from 'upng-js';
-import { binary, findChromium } from '../support/servers/binaries.mjs';
+import { binary, findChromium } from '../../tools/servers/binaries.mjs';
 
 /** Chromium as the tests use it: each page says what was wrong with it. */
 export class TestBrowser {

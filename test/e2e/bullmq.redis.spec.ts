@@ -7,8 +7,8 @@ import { Redis } from 'ioredis';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { Gauge, keysOf, lockModule } from './support/application.js';
 

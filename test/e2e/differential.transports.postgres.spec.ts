@@ -24,7 +24,7 @@ import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockService, type LockModuleExtras, type LockModuleOptions } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { PostgresServer } from '../support/servers/postgres-server.js';
+import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, keysOf, lockModule } from './support/application.js';
 import { listen, platforms } from './support/platforms.js';

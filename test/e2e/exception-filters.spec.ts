@@ -36,7 +36,7 @@ import {
 } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { freePort } from '../support/servers/redis/redis-server.js';
+import { freePort } from '../../tools/servers/ports.js';
 import { until } from '../support/time.js';
 import { ErrorLog, lockModule } from './support/application.js';
 import { listen, platforms } from './support/platforms.js';

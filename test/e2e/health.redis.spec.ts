@@ -7,7 +7,7 @@ import { LockModule, type LockModuleOptions } from '../../lib/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 
 const PASSWORD = 'open-sesame';

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { firstValueFrom } from 'rxjs';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { freePort } from '../support/servers/redis/redis-server.js';
+import { freePort } from '../../tools/servers/ports.js';
 import { Gauge, lockModule } from './support/application.js';
 import { listen } from './support/platforms.js';
 import { clientOf, type Client } from './support/rpc-client.js';

@@ -9,7 +9,7 @@ import type { LocksPage, ShownJob } from '../../lib/inspector/inspector-state.js
 import { InspectorService } from '../../lib/inspector/inspector.service.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 
 const JOBS = Array.from({ length: 25 }, (_, index) => `job-${index}`);

@@ -27,8 +27,9 @@ import {
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { hasServer } from '../support/servers/available.js';
-import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { freePort } from '../../tools/servers/ports.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from './support/application.js';
 import { clientOf, type Client } from './support/rpc-client.js';

@@ -6,7 +6,7 @@ import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempoten
 import type { RecordStore } from '../../lib/stores/index.js';
 import { redisRecords } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 
 // The part of `IdempotencyStorage` from @nestjs/idempotency that the provider uses.
 @Injectable()

@@ -6,8 +6,8 @@ import { LockModule, LockService, LockShutdownError, type Lock } from '../../lib
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { hasServer } from '../support/servers/available.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { elapse, Gate } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { hasServer } from '../support/servers/available.js';
-import { EtcdServer } from '../support/servers/etcd-server.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { SqliteBackend } from '../support/servers/sqlite-backend.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../tools/servers/etcd-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 import { TestEngine } from '../support/test-engine.js';
 import { WorkerProcess } from '../support/workers/worker-process.js';
 import type { Commands } from './dead-holder.worker.js';

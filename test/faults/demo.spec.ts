@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { hasServer } from '../support/servers/available.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
 
 jest.setTimeout(240_000);
 

@@ -7,7 +7,7 @@ import type { Server } from 'node:http';
 import request from 'supertest';
 import { DistributedLock, LockErrorCode, LockModule, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { WorkerProcess } from '../support/workers/worker-process.js';
 import type { Commands } from './detach.worker.js';

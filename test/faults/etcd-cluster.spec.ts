@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
-import { EtcdCluster } from '../support/servers/etcd-cluster.js';
-import { TcpProxy } from '../support/servers/tcp-proxy.js';
+import { EtcdCluster } from '../../tools/servers/etcd-cluster.js';
+import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../support/test-engine.js';
 import { until } from '../support/time.js';
 

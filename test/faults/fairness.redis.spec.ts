@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkHolds } from '../support/checkers.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { say } from '../support/workers/say.js';
 import { Fleet } from './suite/fleet.js';

@@ -2,7 +2,7 @@
 // higher rate.
 import { expect, test } from '@jest/globals';
 import { join } from 'node:path';
-import { hasServer } from '../support/servers/available.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
 import { say } from '../support/workers/say.js';
 import { runLoad } from './suite/load.js';
 import { LOAD_TABLE, RESULTS_FOLDER } from './suite/results.js';

@@ -4,12 +4,12 @@ import { LockErrorCode } from '../../lib/core/errors/index.js';
 import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
 import type { RedisStoreOptions } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { clientFamily } from '../support/servers/redis/redis-clients.js';
-import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
-import { SentinelFixture } from '../support/servers/redis/redis-sentinel-fixture.js';
-import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { TcpProxy } from '../support/servers/tcp-proxy.js';
+import { clientFamily } from '../support/stores/redis/redis-clients.js';
+import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
+import { SentinelFixture } from '../support/stores/redis/redis-sentinel-fixture.js';
+import { RedisSentinel } from '../../tools/servers/redis/redis-sentinel.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 
 // Longer than any failover here takes: whoever holds still believes so after it.
 const TTL = 60_000;

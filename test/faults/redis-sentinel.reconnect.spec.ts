@@ -3,11 +3,11 @@ import { Redis, type RedisOptions } from 'ioredis';
 import type { LockStore, StoreHold } from '../../lib/core/contract/index.js';
 import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { createClient } from '../support/servers/redis/node-redis.js';
-import { NEVER, take } from '../support/servers/redis/redis-requests.js';
-import { ask } from '../support/servers/redis/redis-sentinel-ask.js';
-import { RedisSentinel } from '../support/servers/redis/redis-sentinel.js';
-import { TcpProxy } from '../support/servers/tcp-proxy.js';
+import { createClient } from '../support/stores/redis/node-redis.js';
+import { NEVER, take } from '../support/stores/redis/redis-requests.js';
+import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
+import { RedisSentinel } from '../../tools/servers/redis/redis-sentinel.js';
+import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import { until } from '../support/time.js';
 
 const set = await RedisSentinel.start();

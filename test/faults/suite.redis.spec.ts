@@ -2,7 +2,7 @@
 // as you like.
 import { expect, test } from '@jest/globals';
 import { join } from 'node:path';
-import { hasServer } from '../support/servers/available.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
 import { say } from '../support/workers/say.js';
 import { RESULTS_FOLDER, TABLE } from './suite/results.js';
 import { runTarget } from './suite/run.js';

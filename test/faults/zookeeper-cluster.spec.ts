@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { describe, test } from '@jest/globals';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { connectedClient } from '../support/servers/zookeeper-backend.js';
-import { ZookeeperCluster } from '../support/servers/zookeeper-cluster.js';
-import { TICK_TIME } from '../support/servers/zookeeper-server.js';
+import { connectedClient } from '../support/stores/zookeeper-backend.js';
+import { ZookeeperCluster } from '../../tools/servers/zookeeper-cluster.js';
+import { TICK_TIME } from '../../tools/servers/zookeeper-server.js';
 import { TestEngine } from '../support/test-engine.js';
 import { until } from '../support/time.js';
 

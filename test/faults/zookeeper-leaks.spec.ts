@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
-import { take } from '../support/servers/redis/redis-requests.js';
-import { connectedClient, ZookeeperBackend } from '../support/servers/zookeeper-backend.js';
-import { TICK_TIME } from '../support/servers/zookeeper-server.js';
+import { take } from '../support/stores/redis/redis-requests.js';
+import { connectedClient, ZookeeperBackend } from '../support/stores/zookeeper-backend.js';
+import { TICK_TIME } from '../../tools/servers/zookeeper-server.js';
 import { until } from '../support/time.js';
 import { faultDuration } from '../support/workers/seeded-random.js';
 

@@ -7,7 +7,7 @@ import { ownerToken } from '../../lib/core/engine/owner-token.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../support/compiled.js';
-import { SqliteBackend } from '../support/servers/sqlite-backend.js';
+import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 
 const backend = new SqliteBackend();
 const store: LockStore = sqliteStore({ filename: backend.filename });

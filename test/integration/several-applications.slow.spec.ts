@@ -17,12 +17,12 @@ import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js'
 import { mysqlRecords, mysqlStore } from '../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords, sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../support/servers/available.js';
-import { EtcdServer } from '../support/servers/etcd-server.js';
-import { sharedMysql } from '../support/servers/mysql-server.js';
-import { sharedPostgres } from '../support/servers/postgres-server.js';
-import { RedisServer } from '../support/servers/redis/redis-server.js';
-import { ZookeeperServer } from '../support/servers/zookeeper-server.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../tools/servers/etcd-server.js';
+import { sharedMysql } from '../../tools/servers/mysql-server.js';
+import { sharedPostgres } from '../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
 
 const apps: INestApplicationContext[] = [];
 afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));

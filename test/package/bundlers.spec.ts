@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { hasServer } from '../support/servers/available.js';
-import { sharedPostgres } from '../support/servers/postgres-server.js';
-import { sharedRedis } from '../support/servers/redis/redis-server.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { sharedPostgres } from '../../tools/servers/postgres-server.js';
+import { sharedRedis } from '../../tools/servers/redis/redis-server.js';
 import { pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);

@@ -6,8 +6,9 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { stripVTControlCharacters } from 'node:util';
 import { blocksOf, type Example } from '../support/documentation.js';
-import { PostgresServer } from '../support/servers/postgres-server.js';
-import { freePort, RedisServer } from '../support/servers/redis/redis-server.js';
+import { PostgresServer } from '../../tools/servers/postgres-server.js';
+import { freePort } from '../../tools/servers/ports.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { outputPattern, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
 

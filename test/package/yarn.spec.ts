@@ -2,8 +2,8 @@
 // declared.
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
-import { hasServer } from '../support/servers/available.js';
-import { sharedRedis } from '../support/servers/redis/redis-server.js';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { sharedRedis } from '../../tools/servers/redis/redis-server.js';
 import { NEST_VERSIONS, npm, OPTIONAL_PEERS, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);

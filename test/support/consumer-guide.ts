@@ -6,8 +6,8 @@ import { IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempoten
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
 import { examples, importAll, importedNames, runnable } from './documentation.js';
 import { silent } from './fakes/silent-logger.js';
-import { ask } from './servers/redis/redis-sentinel-ask.js';
-import { RedisServer } from './servers/redis/redis-server.js';
+import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { Gate, nextTurn, until } from './time.js';
 
 /** Replacements in the code of the guide: addresses, shorter delays, and the mistakes of the controls. */

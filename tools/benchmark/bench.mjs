@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { cleanUp, onEnd } from '../shared/cleanup.mjs';
 import { readOptions } from '../shared/options.mjs';
 import { root } from '../shared/root.mjs';
-import { SERVERS } from '../shared/servers.mjs';
+import { SERVERS } from '../shared/stores.mjs';
 import { table } from '../shared/table.mjs';
 import { DEFAULT_SUITES, loadSuite, SUITES } from './suites/index.mjs';
 import { place, placement } from './support/placement.mjs';
@@ -136,7 +136,7 @@ function installServers(names) {
   const local = names.filter((name) => process.env[SERVERS[name].variable] === undefined);
   const servers = new Set(local.map((name) => (name === 'redlock' ? 'redis' : name)));
   if (servers.size === 0) return;
-  execFileSync(process.execPath, [join(root, 'scripts/setup-servers.mjs'), ...servers], { stdio: 'inherit' });
+  execFileSync(process.execPath, [join(root, 'tools/servers/install.mjs'), ...servers], { stdio: 'inherit' });
 }
 
 /**

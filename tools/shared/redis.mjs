@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { binary } from '../../test/support/servers/binaries.mjs';
+import { binary } from '../servers/binaries.mjs';
 import { onEnd } from './cleanup.mjs';
 
 /**

@@ -1,10 +1,10 @@
 import { Etcd3 } from 'etcd3';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
-import type { EtcdServer } from '../../support/servers/etcd-server.js';
-import type { PostgresServer } from '../../support/servers/postgres-server.js';
-import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import type { TestServer } from '../../support/servers/test-server.js';
-import type { ZookeeperServer } from '../../support/servers/zookeeper-server.js';
+import type { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import type { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
+import type { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { BLOCKER } from './outages.js';
 
 /** Something that the workers occupy on a server, as that server counts it. */

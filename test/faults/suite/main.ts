@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { detailOf } from '../../../lib/core/errors/index.js';
 import { positiveInteger } from '../../support/arguments.js';
-import { hasServer } from '../../support/servers/available.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { runLoad } from './load.js';
 import { LOAD_TABLE, RESULTS_FOLDER, TABLE, type Result, type Table } from './results.js';
 import { runTarget, type RunOptions } from './run.js';

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ReplicatedServer } from '../../support/servers/replicated-server.js';
-import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import type { TestServer } from '../../support/servers/test-server.js';
+import type { ReplicatedServer } from '../../../tools/servers/replicated-server.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
 import type { SeededRandom } from '../../support/workers/seeded-random.js';
 import type { Fleet, Worker } from './fleet.js';
 import type { Effect } from './history.js';

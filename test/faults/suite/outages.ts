@@ -1,7 +1,7 @@
 import mysql, { type Connection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
-import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import type { TestServer } from '../../support/servers/test-server.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
 import { BLOCKED_KEY } from './arrivals.js';
 import type { Effect } from './history.js';
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { detailOf } from '../../../lib/core/errors/index.js';
 import { lostUpdates } from '../../support/checkers.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { SeededRandom } from '../../support/workers/seeded-random.js';
 import { Counters } from './counters.js';
 import { Fleet, type Worker } from './fleet.js';

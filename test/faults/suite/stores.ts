@@ -7,7 +7,7 @@ import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import type { Address } from '../../support/servers/redis/redis-cluster.js';
+import type { Address } from '../../../tools/servers/redis/redis-cluster.js';
 
 export type RedisLibrary = 'ioredis' | 'node-redis';
 

@@ -3,8 +3,8 @@ import { Redis } from 'ioredis';
 import { readFileSync } from 'node:fs';
 import { storeConformance } from '../../../lib/testing/index.js';
 import { KeyValueStore, type KeyValue } from '../../support/fakes/key-value-store.js';
-import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
+import { RedisBackend } from '../../support/stores/redis/redis-backend.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
 
 const backend = await RedisBackend.start();
 afterAll(() => backend.stop());

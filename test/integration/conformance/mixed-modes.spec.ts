@@ -9,8 +9,8 @@ import { modeOf, type LockStore, type StoreHold } from '../../../lib/core/contra
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 
 /** A caller's action: request the key in some mode, or release it. */
 type Step = { readonly caller: number; readonly limit: number };

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../../support/servers/available.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
 
 const folder = mkdtempSync(join(tmpdir(), 'lock-threads-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

@@ -21,10 +21,10 @@ import {
   type Example,
   type Runnable,
 } from '../../support/documentation.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { hasServer } from '../../support/servers/available.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {

@@ -4,7 +4,7 @@ import { DataSource, type QueryRunner } from 'typeorm';
 import { createLockService } from '../../../lib/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples, runnable } from '../../support/documentation.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 
 const cleanUps: (() => unknown)[] = [];

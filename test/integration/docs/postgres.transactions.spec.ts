@@ -15,7 +15,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 
 await shareNestWithCommonJs();

@@ -6,7 +6,7 @@ import { finalize } from 'rxjs';
 import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { RabbitmqServer } from '../../support/servers/rabbitmq-server.js';
+import { RabbitmqServer } from '../../../tools/servers/rabbitmq-server.js';
 import { until } from '../../support/time.js';
 
 await shareNestWithCommonJs();

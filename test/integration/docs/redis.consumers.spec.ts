@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { getQueueToken } from '@nestjs/bullmq';
 import { Queue } from 'bullmq';
 import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 const guide = new ConsumerGuide();

@@ -9,10 +9,10 @@ import {
 } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
-import { createClient, createCluster } from '../../support/servers/redis/node-redis.js';
-import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { createClient, createCluster } from '../../support/stores/redis/node-redis.js';
+import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 let servers: RedisServer[];

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 
 let server: RedisServer;
 let seen: Record<string, unknown>;

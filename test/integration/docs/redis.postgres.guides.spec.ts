@@ -13,8 +13,8 @@ import request from 'supertest';
 import { DataSource } from 'typeorm';
 import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 const cleanUps: (() => unknown)[] = [];

@@ -16,7 +16,7 @@ import { DistributedLock, lockKey, LockModule, LockService } from '../../../lib/
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 class Catalog {}

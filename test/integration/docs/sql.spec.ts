@@ -10,10 +10,10 @@ import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { examples, pages, runnable, statements, type Example } from '../../support/documentation.js';
-import { hasServer } from '../../support/servers/available.js';
-import { sharedMysql } from '../../support/servers/mysql-server.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TestServices } from '../../support/test-services.js';
 import * as fencing from '../../../lib/fencing/index.js';
 

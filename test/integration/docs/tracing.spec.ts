@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { hasServer } from '../../support/servers/available.js';
-import { MysqlServer } from '../../support/servers/mysql-server.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { elapse, until } from '../../support/time.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { Agent, Commands, Target } from './tracing.worker.js';

@@ -26,11 +26,11 @@ import {
 import { executorOf, type Executor } from '../../../lib/sql/executor.js';
 import { examples, runnable, type Example } from '../../support/documentation.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
-import { hasServer } from '../../support/servers/available.js';
-import { MysqlServer, SERVER_NAME } from '../../support/servers/mysql-server.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { MysqlServer, SERVER_NAME } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 // Equal as doubles, so any comparison with 53 bits lets the stale holder through.

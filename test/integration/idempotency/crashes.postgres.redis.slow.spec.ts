@@ -6,8 +6,8 @@ import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/
 import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { Commands } from './crashes.worker.js';

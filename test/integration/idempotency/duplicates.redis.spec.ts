@@ -1,6 +1,6 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { Commands } from './duplicates.worker.js';
 

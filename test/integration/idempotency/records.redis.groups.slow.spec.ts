@@ -1,10 +1,10 @@
 import { afterAll } from '@jest/globals';
 import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
-import type { TestClient } from '../../support/servers/redis/redis-clients.js';
-import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
-import { clusterClients, type TestClusterClient } from '../../support/servers/redis/redis-cluster-clients.js';
-import { connectBySentinel, RedisSentinelBackend } from '../../support/servers/redis/redis-sentinel-backend.js';
+import type { TestClient } from '../../support/stores/redis/redis-clients.js';
+import { RedisClusterBackend } from '../../support/stores/redis/redis-cluster-backend.js';
+import { clusterClients, type TestClusterClient } from '../../support/stores/redis/redis-cluster-clients.js';
+import { connectBySentinel, RedisSentinelBackend } from '../../support/stores/redis/redis-sentinel-backend.js';
 
 const [cluster, sentinel] = await Promise.all([RedisClusterBackend.start(), RedisSentinelBackend.start()]);
 const clients: (TestClusterClient | TestClient)[] = [];

@@ -8,10 +8,10 @@ import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { sharedMysql } from '../../support/servers/mysql-server.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 
 const memory = memoryRecords();
 

@@ -11,11 +11,11 @@ import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { MysqlServer } from '../../support/servers/mysql-server.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import type { TestServer } from '../../support/servers/test-server.js';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
 import { elapse } from '../../support/time.js';
 
 const cleanUps = useCleanUps();

@@ -19,11 +19,11 @@ import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { sharedMysql } from '../../support/servers/mysql-server.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { sharedRedis } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';
 

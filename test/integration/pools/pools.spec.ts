@@ -18,10 +18,10 @@ import {
   postgresOthers,
   postgresOwners,
 } from '../../support/orms/owners.mjs';
-import { hasServer } from '../../support/servers/available.js';
-import { sharedMysql } from '../../support/servers/mysql-server.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
 import { TIMEOUTS } from '../stores/sql-fixture.js';
 import { excludes, openStores } from './excludes.js';
 

@@ -4,8 +4,8 @@ import { createServer, type AddressInfo, type Server } from 'node:net';
 import { afterAll, afterEach, beforeEach } from '@jest/globals';
 import { Etcd3, type IKeyValue } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
-import { EtcdBackend } from '../../support/servers/etcd-backend.js';
-import { request } from '../../support/servers/redis/redis-requests.js';
+import { EtcdBackend } from '../../support/stores/etcd-backend.js';
+import { request } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 
 export const backend = await EtcdBackend.start();

@@ -8,9 +8,9 @@ import { describe, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { failureOf } from '../../support/failure.js';
-import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import {

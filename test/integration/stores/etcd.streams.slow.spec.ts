@@ -7,10 +7,10 @@ import { expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
-import { freePort } from '../../support/servers/redis/redis-server.js';
-import { ServerProcess } from '../../support/servers/server-process.js';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { ServerProcess } from '../../../tools/servers/server-process.js';
 import { until } from '../../support/time.js';
 
 const USER = { username: 'app', password: 'hunter2' };

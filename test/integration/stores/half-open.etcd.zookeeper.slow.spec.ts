@@ -4,10 +4,10 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { EtcdBackend } from '../../support/servers/etcd-backend.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
-import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
-import { TICK_TIME } from '../../support/servers/zookeeper-server.js';
+import { EtcdBackend } from '../../support/stores/etcd-backend.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
+import { connectedClient, ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
+import { TICK_TIME } from '../../../tools/servers/zookeeper-server.js';
 import { until } from '../../support/time.js';
 
 const TTL = 15_000;

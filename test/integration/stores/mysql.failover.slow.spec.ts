@@ -5,9 +5,9 @@ import { mysqlRecords, mysqlSchema, mysqlStore, type MysqlStoreOptions } from '.
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { untilBlocked } from '../../support/servers/mysql-waits.js';
-import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { ReplicatedMysql } from '../../support/servers/replicated-mysql.js';
+import { untilBlocked } from '../../support/stores/mysql-waits.js';
+import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 

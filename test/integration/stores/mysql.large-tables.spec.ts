@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql from 'mysql2/promise';
 import { mysqlRecords, mysqlSchema, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
-import { MysqlServer, onMysql } from '../../support/servers/mysql-server.js';
+import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
 import {
   documentedCleanUps,
   MAX_ROWS_READ,

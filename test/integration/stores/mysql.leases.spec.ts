@@ -11,10 +11,10 @@ import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/st
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { compiled } from '../../support/compiled.js';
-import { MysqlBackend } from '../../support/servers/mysql-backend.js';
-import { MysqlServer, onMysql } from '../../support/servers/mysql-server.js';
-import { untilBlocked } from '../../support/servers/mysql-waits.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
+import { MysqlBackend } from '../../support/stores/mysql-backend.js';
+import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
+import { untilBlocked } from '../../support/stores/mysql-waits.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 

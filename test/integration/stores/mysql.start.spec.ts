@@ -5,8 +5,8 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { MysqlBackend } from '../../support/servers/mysql-backend.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
+import { MysqlBackend } from '../../support/stores/mysql-backend.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

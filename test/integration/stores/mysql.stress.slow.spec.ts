@@ -5,10 +5,10 @@ import { modeOf } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
-import { MysqlServer } from '../../support/servers/mysql-server.js';
-import { blockedSessions } from '../../support/servers/mysql-waits.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { blockedSessions } from '../../support/stores/mysql-waits.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse } from '../../support/time.js';
 import { HOUR, TIMEOUTS } from './sql-fixture.js';
 import {

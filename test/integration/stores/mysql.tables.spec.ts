@@ -8,8 +8,8 @@ import { mysqlRecords, mysqlSchema, mysqlStore, type SchemaOptions } from '../..
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { findBinary } from '../../support/servers/binaries.mjs';
-import { hostedMysql, printedSchema } from '../../support/servers/hosted-sql.js';
+import { findBinary } from '../../../tools/servers/binaries.mjs';
+import { hostedMysql, printedSchema } from '../../support/stores/hosted-sql.js';
 import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

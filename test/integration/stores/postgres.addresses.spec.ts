@@ -7,9 +7,9 @@ import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

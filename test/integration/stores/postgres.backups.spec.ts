@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { binary } from '../../support/servers/binaries.mjs';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { binary } from '../../../tools/servers/binaries.mjs';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
 import { useLocks, useRecords } from './large-tables.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

@@ -3,8 +3,8 @@ import pg from 'pg';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
+import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
 

@@ -16,9 +16,9 @@ import {
   type PostgresStoreOptions,
 } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { PgBouncer } from '../../support/servers/pgbouncer.js';
-import { ReplicatedPostgres } from '../../support/servers/replicated-postgres.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
+import { ReplicatedPostgres } from '../../../tools/servers/replicated-postgres.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';

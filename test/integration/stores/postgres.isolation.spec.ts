@@ -1,6 +1,6 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

@@ -1,7 +1,7 @@
 import { afterAll, expect, it } from '@jest/globals';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 import {
   documentedCleanUps,

@@ -8,9 +8,9 @@ import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { Fleet } from './postgres-fleet.js';

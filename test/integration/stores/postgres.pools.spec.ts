@@ -5,7 +5,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS, untilQueued } from './sql-fixture.js';

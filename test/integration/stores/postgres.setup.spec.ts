@@ -4,7 +4,7 @@ import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

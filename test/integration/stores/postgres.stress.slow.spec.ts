@@ -3,11 +3,11 @@ import pg from 'pg';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { hasServer } from '../../support/servers/binaries.mjs';
-import { PgBouncer } from '../../support/servers/pgbouncer.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { request, take } from '../../support/servers/redis/redis-requests.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
 import { HOUR, TIMEOUTS } from './sql-fixture.js';
 import {

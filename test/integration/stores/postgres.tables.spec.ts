@@ -12,9 +12,9 @@ import {
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { binary, hasServer } from '../../support/servers/binaries.mjs';
-import { hostedPostgres, printedSchema } from '../../support/servers/hosted-sql.js';
-import { PgBouncer } from '../../support/servers/pgbouncer.js';
+import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
+import { hostedPostgres, printedSchema } from '../../support/stores/hosted-sql.js';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { until } from '../../support/time.js';
 import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
 import { TIMEOUTS } from './sql-fixture.js';

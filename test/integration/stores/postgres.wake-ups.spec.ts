@@ -5,10 +5,10 @@ import pg from 'pg';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { hasServer } from '../../support/servers/available.js';
-import { PgBouncer } from '../../support/servers/pgbouncer.js';
-import { PostgresBackend } from '../../support/servers/postgres-backend.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
+import { PostgresBackend } from '../../support/stores/postgres-backend.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 

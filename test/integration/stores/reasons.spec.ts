@@ -21,11 +21,12 @@ import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { hasServer } from '../../support/servers/available.js';
-import { EtcdServer } from '../../support/servers/etcd-server.js';
-import { MysqlServer } from '../../support/servers/mysql-server.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
-import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { Gate, until } from '../../support/time.js';
 
 /** A server that can be made to refuse the requests of its stores. */

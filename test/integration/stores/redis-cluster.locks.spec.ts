@@ -3,10 +3,10 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { StoreHold } from '../../../lib/core/contract/index.js';
-import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
-import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
-import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
-import { NEVER, take } from '../../support/servers/redis/redis-requests.js';
+import type { ClusterFamily } from '../../support/stores/redis/redis-cluster-clients.js';
+import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
+import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
+import { NEVER, take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
-import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
-import type { ClusterFamily } from '../../support/servers/redis/redis-cluster-clients.js';
-import type { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
-import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
-import { NEVER, newOwner, take } from '../../support/servers/redis/redis-requests.js';
+import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
+import type { ClusterFamily } from '../../support/stores/redis/redis-cluster-clients.js';
+import type { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
+import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
+import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();

@@ -2,15 +2,15 @@ import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import { RedisClusterBackend } from '../../support/servers/redis/redis-cluster-backend.js';
+import { RedisClusterBackend } from '../../support/stores/redis/redis-cluster-backend.js';
 import {
   clusterClients,
   type ClusterFamily,
   type TestClusterClient,
-} from '../../support/servers/redis/redis-cluster-clients.js';
-import type { Address } from '../../support/servers/redis/redis-cluster.js';
-import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
+} from '../../support/stores/redis/redis-cluster-clients.js';
+import type { Address } from '../../../tools/servers/redis/redis-cluster.js';
+import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
 
 interface Variant {
   readonly family: ClusterFamily;

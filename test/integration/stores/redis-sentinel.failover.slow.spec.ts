@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { NEVER } from '../../support/servers/redis/redis-requests.js';
-import { ask } from '../../support/servers/redis/redis-sentinel-ask.js';
-import { SentinelFixture } from '../../support/servers/redis/redis-sentinel-fixture.js';
-import { RedisSentinel, type RedisSentinelNode } from '../../support/servers/redis/redis-sentinel.js';
+import { NEVER } from '../../support/stores/redis/redis-requests.js';
+import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
+import { SentinelFixture } from '../../support/stores/redis/redis-sentinel-fixture.js';
+import { RedisSentinel, type RedisSentinelNode } from '../../../tools/servers/redis/redis-sentinel.js';
 import { until } from '../../support/time.js';
 
 // The longest time from a master's crash to the first lock on the promoted replica, on a loaded machine.

@@ -2,14 +2,14 @@ import { afterAll, afterEach, describe } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { storeConformance } from '../../../lib/testing/index.js';
-import type { TestClient } from '../../support/servers/redis/redis-clients.js';
+import type { TestClient } from '../../support/stores/redis/redis-clients.js';
 import {
   connectBySentinel,
   RedisSentinelBackend,
   type SentinelSet,
-} from '../../support/servers/redis/redis-sentinel-backend.js';
-import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/servers/refused.js';
+} from '../../support/stores/redis/redis-sentinel-backend.js';
+import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {

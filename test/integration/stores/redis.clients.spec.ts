@@ -10,15 +10,15 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';
+import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
 import {
   clientFamilies,
   type ClientFamily,
   type ClientSettings,
   type TestClient,
-} from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+} from '../../support/stores/redis/redis-clients.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 const FOR_SHARING = ['+hgetall', '+hset', '+hdel', '+lpush'];

@@ -8,11 +8,12 @@ import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { clientFamilies, type ClientFamily } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { freePort, RedisServer } from '../../support/servers/redis/redis-server.js';
-import { outcomeOf } from '../../support/servers/redis/redlock-fixture.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { clientFamilies, type ClientFamily } from '../../support/stores/redis/redis-clients.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { outcomeOf } from '../../support/stores/redis/redlock-fixture.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 

@@ -1,5 +1,5 @@
-import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
+import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
+import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { lockContract, recordContract, startServer } from './redis-profiles.js';
 
 const users = (['locks', 'records', 'redlock'] as const).flatMap((user) => ['--user', user, ...documentedAcl(user)]);

@@ -1,5 +1,5 @@
 import { afterAll } from '@jest/globals';
-import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
+import { RedisBackend } from '../../support/stores/redis/redis-backend.js';
 import { redisConformance } from './redis-conformance.js';
 
 const backend = await RedisBackend.start();

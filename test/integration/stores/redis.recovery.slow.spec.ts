@@ -2,11 +2,11 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
-import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
-import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { ReplicatedRedis } from '../../support/servers/redis/replicated-redis.js';
+import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
+import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
+import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { ReplicatedRedis } from '../../../tools/servers/redis/replicated-redis.js';
 import { until } from '../../support/time.js';
 
 const MODES: readonly LockMode[] = [

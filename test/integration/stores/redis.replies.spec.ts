@@ -8,10 +8,10 @@ import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { clientFamilies, type ClientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { ALL_MAPPED } from '../../support/servers/redis/redis-settings.js';
+import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
+import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
 import { until } from '../../support/time.js';
 
 const servers: RedisServer[] = [];

@@ -4,14 +4,14 @@ import { EXCLUSIVE, SHARED, type LockStore, type RecordStore } from '../../../li
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { findRedis6 } from '../../support/servers/binaries.mjs';
-import { documentedAcl, ServerlessRedis } from '../../support/servers/redis/hosted-redis.js';
-import { clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { RestrictingProxy, type Restrictions } from '../../support/servers/redis/restricting-proxy.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { findRedis6 } from '../../../tools/servers/binaries.mjs';
+import { documentedAcl, ServerlessRedis } from '../../support/stores/redis/hosted-redis.js';
+import { clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
+import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { RestrictingProxy, type Restrictions } from '../../../tools/servers/redis/restricting-proxy.js';
 import { until } from '../../support/time.js';
 
 /** With these settings, a waiter whose notifications seem to work never polls. */

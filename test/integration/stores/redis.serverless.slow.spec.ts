@@ -1,6 +1,6 @@
 import { afterAll } from '@jest/globals';
-import { ServerlessRedis } from '../../support/servers/redis/hosted-redis.js';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
+import { ServerlessRedis } from '../../support/stores/redis/hosted-redis.js';
+import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { lockContract, recordContract } from './redis-profiles.js';
 
 const serverless = await ServerlessRedis.start();

@@ -4,10 +4,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
-import { clientFamilies, clientFamily, type TestClient } from '../../support/servers/redis/redis-clients.js';
-import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
+import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 const PERMITS: LockMode = { kind: 'permits', limit: 2 };

@@ -2,12 +2,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
-import { RedisClusterFixture } from '../../support/servers/redis/redis-cluster-fixture.js';
-import { RedisCluster } from '../../support/servers/redis/redis-cluster.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import type { RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
-import { nodeFaults, outcomeOf, RedlockFixture } from '../../support/servers/redis/redlock-fixture.js';
+import { clientFamily } from '../../support/stores/redis/redis-clients.js';
+import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
+import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import type { RedlockTestNode } from '../../support/stores/redis/redlock-backend.js';
+import { nodeFaults, outcomeOf, RedlockFixture } from '../../support/stores/redis/redlock-fixture.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 

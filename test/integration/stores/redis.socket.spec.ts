@@ -3,10 +3,10 @@ import { Redis } from 'ioredis';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { proxyFaults } from '../../support/servers/proxy-faults.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { proxyFaults } from '../../support/stores/proxy-faults.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
 import { socketOutages } from './socket-outages.js';
 

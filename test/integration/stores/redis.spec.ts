@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { RedisBackend } from '../../support/servers/redis/redis-backend.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
+import { RedisBackend } from '../../support/stores/redis/redis-backend.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
 import { redisConformance } from './redis-conformance.js';
 
 const backend = await RedisBackend.start();

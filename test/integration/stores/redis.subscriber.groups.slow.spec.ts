@@ -1,12 +1,12 @@
 import { describe, it } from '@jest/globals';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { clusterClients } from '../../support/servers/redis/redis-cluster-clients.js';
-import { RedisClusterNode } from '../../support/servers/redis/redis-cluster-node.js';
-import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
-import { connectBySentinel } from '../../support/servers/redis/redis-sentinel-backend.js';
-import { RedisSentinel } from '../../support/servers/redis/redis-sentinel.js';
-import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
+import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
+import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { connectBySentinel } from '../../support/stores/redis/redis-sentinel-backend.js';
+import { RedisSentinel } from '../../../tools/servers/redis/redis-sentinel.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 
 const cleanUps = useCleanUps();

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { driverOf } from '../../../lib/stores/redis/client/driver-factory.js';
-import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
+import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 let server: RedisServer;

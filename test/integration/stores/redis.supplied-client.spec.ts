@@ -4,18 +4,18 @@ import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { createClient } from '../../support/servers/redis/node-redis.js';
+import { createClient } from '../../support/stores/redis/node-redis.js';
 import {
   clientFamilies,
   clientFamily,
   type ClientFamily,
   type ClientSettings,
   type TestClient,
-} from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { outcomeOf } from '../../support/servers/redis/redlock-fixture.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+} from '../../support/stores/redis/redis-clients.js';
+import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { outcomeOf } from '../../support/stores/redis/redlock-fixture.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 
 const TIMEOUT = 1_500;

@@ -8,10 +8,10 @@ import {
   clientFamily,
   type ClientFamily,
   type TestClient,
-} from '../../support/servers/redis/redis-clients.js';
-import { NEVER, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedisServer } from '../../support/servers/redis/redis-server.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+} from '../../support/stores/redis/redis-clients.js';
+import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 
 const servers: RedisServer[] = [];

@@ -1,5 +1,5 @@
-import { WITHOUT_PUB_SUB } from '../../support/servers/redis/hosted-redis.js';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
+import { WITHOUT_PUB_SUB } from '../../support/stores/redis/hosted-redis.js';
+import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { lockContract, recordContract, startServer } from './redis-profiles.js';
 
 const { url, hooks } = await startServer(WITHOUT_PUB_SUB);

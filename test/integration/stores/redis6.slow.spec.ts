@@ -1,5 +1,5 @@
-import { findRedis6 } from '../../support/servers/binaries.mjs';
-import { clientFamily } from '../../support/servers/redis/redis-clients.js';
+import { findRedis6 } from '../../../tools/servers/binaries.mjs';
+import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { lockContract, recordContract, startServer } from './redis-profiles.js';
 
 const { url, hooks } = await startServer([], findRedis6());

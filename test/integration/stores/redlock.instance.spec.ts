@@ -11,9 +11,9 @@ import {
 } from '../../../lib/stores/redis/redlock/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { RedisSentinel } from '../../support/servers/redis/redis-sentinel.js';
-import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
-import { allFree } from '../../support/servers/redis/redlock-fixture.js';
+import { RedisSentinel } from '../../../tools/servers/redis/redis-sentinel.js';
+import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
+import { allFree } from '../../support/stores/redis/redlock-fixture.js';
 import { until } from '../../support/time.js';
 
 interface OldLock {

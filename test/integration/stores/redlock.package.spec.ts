@@ -2,9 +2,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import { RedlockBackend } from '../../support/servers/redis/redlock-backend.js';
-import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/servers/redis/redlock-package.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
+import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/stores/redis/redlock-package.js';
 import { until } from '../../support/time.js';
 
 let backend: RedlockBackend;

@@ -2,18 +2,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { voteScript, withdrawScript } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
-import { documentedAcl } from '../../support/servers/redis/hosted-redis.js';
-import { clientFamilies } from '../../support/servers/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/servers/redis/redis-requests.js';
-import type { RedlockBackend, RedlockTestNode } from '../../support/servers/redis/redlock-backend.js';
+import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
+import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import type { RedlockBackend, RedlockTestNode } from '../../support/stores/redis/redlock-backend.js';
 import {
   allFree,
   NODE_TIMEOUT,
   nodeFaults,
   outcomeOf,
   RedlockFixture,
-} from '../../support/servers/redis/redlock-fixture.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+} from '../../support/stores/redis/redlock-fixture.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 
 const fixture = new RedlockFixture();

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import type { Redis } from 'ioredis';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { NEVER, newOwner, take } from '../../support/servers/redis/redis-requests.js';
-import { allFree, RedlockFixture } from '../../support/servers/redis/redlock-fixture.js';
+import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { allFree, RedlockFixture } from '../../support/stores/redis/redlock-fixture.js';
 import { Gate, until } from '../../support/time.js';
 
 const NAME = 'lock::key';

@@ -5,9 +5,9 @@ import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/cont
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { within } from '../../../lib/stores/common/deadline.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { take } from '../../support/servers/redis/redis-requests.js';
-import type { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import type { TestServer } from '../../support/servers/test-server.js';
+import { take } from '../../support/stores/redis/redis-requests.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 import { HOUR } from './sql-fixture.js';

@@ -4,8 +4,8 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { failureOf } from '../../support/failure.js';
-import { printedSchema } from '../../support/servers/hosted-sql.js';
-import { SqliteBackend } from '../../support/servers/sqlite-backend.js';
+import { printedSchema } from '../../support/stores/hosted-sql.js';
+import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import { advisedArguments, locks, records, type Feature } from './sql-features.js';
 
 const table = 'mine';

@@ -10,10 +10,10 @@ import {
 } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { kill, patch } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
-import { request } from '../../support/servers/redis/redis-requests.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
-import { connectedClient, ZookeeperBackend } from '../../support/servers/zookeeper-backend.js';
-import { TICK_TIME } from '../../support/servers/zookeeper-server.js';
+import { request } from '../../support/stores/redis/redis-requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import { connectedClient, ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
+import { TICK_TIME } from '../../../tools/servers/zookeeper-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 

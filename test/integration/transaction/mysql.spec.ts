@@ -5,9 +5,9 @@ import mysql from 'mysql2/promise';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { lockInTransaction, LockTransactionError, type SqlAdapter } from '../../../lib/transaction/index.js';
-import { onMysql, SERVER_NAME, sharedMysql } from '../../support/servers/mysql-server.js';
-import { untilBlocked } from '../../support/servers/mysql-waits.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { onMysql, SERVER_NAME, sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { untilBlocked } from '../../support/stores/mysql-waits.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { acrossProcesses } from './processes.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { DataSource, EntitySchema } from 'typeorm';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
-import { PostgresServer } from '../../support/servers/postgres-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 
 const Wallet = new EntitySchema<{ id: string; balance: number }>({
   name: 'wallet',

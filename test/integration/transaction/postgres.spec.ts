@@ -4,10 +4,10 @@ import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction, LockTransactionError } from '../../../lib/transaction/index.js';
-import { hasServer } from '../../support/servers/available.js';
-import { PgBouncer } from '../../support/servers/pgbouncer.js';
-import { sharedPostgres } from '../../support/servers/postgres-server.js';
-import { TcpProxy } from '../../support/servers/tcp-proxy.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
+import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 import { acrossProcesses } from './processes.js';
 

@@ -1,6 +1,6 @@
 // A Redis behind Sentinel with a process to itself, so that its proxies do not wait for those who lock. Needs
 // `--import tsx`.
-import { RedisSentinel } from '../../../test/support/servers/redis/redis-sentinel.ts';
+import { RedisSentinel } from '../../servers/redis/redis-sentinel.ts';
 
 const set = await RedisSentinel.start({ downAfter: 500 });
 

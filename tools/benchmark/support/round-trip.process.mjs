@@ -1,6 +1,6 @@
 // Receives server URLs, and replies with the URLs of proxies to them. Runs under tsx.
 import { once } from 'node:events';
-import { TcpProxy } from '../../../test/support/servers/tcp-proxy.ts';
+import { TcpProxy } from '../../servers/tcp-proxy.ts';
 
 process.once('disconnect', () => process.exit());
 const [{ roundTrip, urls }] = await once(process, 'message');

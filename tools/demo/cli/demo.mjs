@@ -5,7 +5,7 @@ import { cleanUp, isInterrupted, onEnd } from '../../shared/cleanup.mjs';
 import { showPage } from './page.mjs';
 import { printResults, Progress } from './print.mjs';
 import { readOptions } from '../../shared/options.mjs';
-import { SERVERS } from '../../shared/servers.mjs';
+import { SERVERS } from '../../shared/stores.mjs';
 
 /** The description and the strategies of each scenario. */
 const SCENARIOS = {

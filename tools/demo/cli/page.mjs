@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { onEnd } from '../../shared/cleanup.mjs';
-import { SERVERS } from '../../shared/servers.mjs';
-import { binary } from '../../../test/support/servers/binaries.mjs';
+import { SERVERS } from '../../shared/stores.mjs';
+import { binary } from '../../servers/binaries.mjs';
 
 const PORT = 3210;
 const OPENERS = { darwin: ['open'], win32: ['cmd', '/c', 'start', ''] };

@@ -8,7 +8,7 @@ import { NestFactory } from '@nestjs/core';
 import { Redis } from 'ioredis';
 import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
-import { binary } from '../../../test/support/servers/binaries.mjs';
+import { binary } from '../../servers/binaries.mjs';
 
 /** Starts a separate application, which stands for another process, and returns its `LockService`. */
 export async function locksOn(url) {
