@@ -15,15 +15,12 @@ const SERVERS = [
   'rabbitmq',
 ];
 
-const SLOW = '[.]slow[.]spec[.]ts$';
-const CONTRACT = '([.]node-redis)?[.]spec';
-
 /** Matches the specs whose file name mentions a missing server. Contract tests can use an external server instead. */
 function unavailable(servers) {
   return servers
     .filter((name) => !hasServer(name))
     .map((name) => {
-      const exception = serverUrl(name) ? `^(?!.*/integration/stores/${name}${CONTRACT}).*` : '';
+      const exception = serverUrl(name) ? `^(?!.*/test/contract/).*` : '';
       return `${exception}[/.]${name}[.-][^/]*$`;
     });
 }
@@ -69,16 +66,17 @@ const project = (displayName, patterns, { ignore = [], servers = SERVERS, global
 export default {
   projects: [
     // `npm test` runs these four.
-    project('unit', ['unit/**/*'], { ignore: [SLOW], servers: ['sqlite'] }),
-    project('simulation', ['simulation/**/*'], { ignore: [SLOW] }),
-    project('e2e', ['e2e/**/*'], { ignore: [SLOW] }),
-    project('integration', ['integration/**/*'], { ignore: [SLOW] }),
+    project('unit', ['unit/**/*'], { servers: ['sqlite'] }),
+    project('simulation', ['simulation/**/*']),
+    project('e2e', ['e2e/**/*']),
+    project('contract', ['contract/*']),
 
-    project('slow', ['{unit,simulation,e2e,integration}/**/*.slow']),
+    project('integration', ['integration/**/*']),
     // Repeats on MySQL what the other projects run on MariaDB, if both are installed.
     project(
       'mysql8',
       [
+        'contract/mysql',
         'integration/**/{mysql,mysql.*,*.mysql,*.mysql.*}',
         'integration/{docs/sql,fencing/fencing,idempotency/records,pools/pools}',
       ],

@@ -30,10 +30,10 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
   'docs/zh/tutorial.md': 'the same',
-  'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.slow.spec.ts',
-  'docs/guides/consumers.md': 'test/integration/docs/redis.consumers.spec.ts and rabbitmq.redis.consumers.slow.spec.ts',
+  'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.spec.ts',
+  'docs/guides/consumers.md': 'test/integration/docs/redis.consumers.spec.ts and rabbitmq.redis.consumers.spec.ts',
   'docs/guides/detach.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
-  'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.slow.spec.ts',
+  'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.spec.ts',
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',

@@ -4,7 +4,7 @@ import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { recordConformance, storeConformance, type ConformanceHooks } from '../../../lib/testing/index.js';
 import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
-import { REDIS_GUARANTEES } from './redis-guarantees.js';
+import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';
 
 const ELSEWHERE = 'not applicable: tested without restrictions';
 

@@ -7,8 +7,8 @@ import { proxyFaults } from '../../support/stores/proxy-faults.js';
 import { take } from '../../support/stores/redis/redis-requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { REDIS_GUARANTEES } from './redis-guarantees.js';
-import { socketOutages } from './socket-outages.js';
+import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';
+import { socketOutages } from '../../support/stores/socket-outages.js';
 
 const server = await RedisServer.start();
 const proxy = await TcpProxy.start(server.port);

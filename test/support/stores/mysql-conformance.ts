@@ -1,10 +1,10 @@
 import { afterAll } from '@jest/globals';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { storeConformance, type StoreConformance } from '../../../lib/testing/index.js';
-import { migratedHooks, type HostedServer } from '../../support/stores/hosted-sql.js';
-import { MysqlBackend } from '../../support/stores/mysql-backend.js';
-import { mysqlSettings } from '../../support/stores/mysql-settings.js';
-import { REFUSED } from '../../support/stores/refused.js';
+import { migratedHooks, type HostedServer } from './hosted-sql.js';
+import { MysqlBackend } from './mysql-backend.js';
+import { mysqlSettings } from './mysql-settings.js';
+import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
 
 /**

@@ -2,10 +2,10 @@ import { dirname } from 'node:path';
 import { afterAll } from '@jest/globals';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { storeConformance, type StoreConformance } from '../../../lib/testing/index.js';
-import { migratedHooks, type HostedServer } from '../../support/stores/hosted-sql.js';
-import { pgSettings } from '../../support/stores/pg-settings.js';
-import { PostgresBackend } from '../../support/stores/postgres-backend.js';
-import { REFUSED } from '../../support/stores/refused.js';
+import { migratedHooks, type HostedServer } from './hosted-sql.js';
+import { pgSettings } from './pg-settings.js';
+import { PostgresBackend } from './postgres-backend.js';
+import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
 
 /**

@@ -1,4 +1,4 @@
-import { redlockConformance } from './redlock-conformance.js';
+import { redlockConformance } from '../../support/stores/redis/redlock-conformance.js';
 
 await redlockConformance({
   nodes: 5,

@@ -2,7 +2,7 @@ import { afterAll } from '@jest/globals';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
 import { hostedPostgres, printedSchema } from '../../support/stores/hosted-sql.js';
-import { postgresConformance } from './postgres-conformance.js';
+import { postgresConformance } from '../../support/stores/postgres-conformance.js';
 
 // The contract with a password, TLS and no privileges other than those that the command-line tool grants.
 const hosted = await hostedPostgres();

@@ -1,11 +1,11 @@
 import { afterEach } from '@jest/globals';
-import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import type { RedisBackend } from '../../support/stores/redis/redis-backend.js';
-import { clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
-import { redisSettings } from '../../support/stores/redis/redis-settings.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
+import type { LockStore } from '../../../../lib/core/contract/index.js';
+import { redisStore } from '../../../../lib/stores/redis/store/index.js';
+import { storeConformance } from '../../../../lib/testing/index.js';
+import type { RedisBackend } from './redis-backend.js';
+import { clientFamily, type TestClient } from './redis-clients.js';
+import { redisSettings } from './redis-settings.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {

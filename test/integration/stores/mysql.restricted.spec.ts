@@ -2,7 +2,7 @@ import { afterAll } from '@jest/globals';
 import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { recordConformance } from '../../../lib/testing/index.js';
 import { hostedMysql, printedSchema } from '../../support/stores/hosted-sql.js';
-import { mysqlConformance } from './mysql-conformance.js';
+import { mysqlConformance } from '../../support/stores/mysql-conformance.js';
 
 // The contract with a password, TLS and no privileges other than those that the command-line tool grants.
 const hosted = await hostedMysql();

@@ -1,9 +1,9 @@
 import { afterAll } from '@jest/globals';
 import Database from 'better-sqlite3';
-import type { LockStore } from '../../../lib/core/contract/index.js';
-import { sqliteStore, type SqliteDriver } from '../../../lib/stores/sql/sqlite/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
+import type { LockStore } from '../../lib/core/contract/index.js';
+import { sqliteStore, type SqliteDriver } from '../../lib/stores/sql/sqlite/index.js';
+import { storeConformance } from '../../lib/testing/index.js';
+import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 
 const backend = new SqliteBackend();
 afterAll(() => backend.stop());

@@ -10,7 +10,7 @@ import {
 } from '../../support/stores/redis/redis-sentinel-backend.js';
 import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
 import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
-import { REDIS_GUARANTEES } from './redis-guarantees.js';
+import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';
 
 interface Variant {
   readonly family: string;

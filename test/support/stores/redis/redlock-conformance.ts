@@ -1,11 +1,11 @@
 import { afterAll, afterEach } from '@jest/globals';
-import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
-import { redisSettings } from '../../support/stores/redis/redis-settings.js';
-import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
+import type { LockStore } from '../../../../lib/core/contract/index.js';
+import { redlockStore } from '../../../../lib/stores/redis/redlock/index.js';
+import { storeConformance } from '../../../../lib/testing/index.js';
+import { clientFamily, type TestClient } from './redis-clients.js';
+import { redisSettings } from './redis-settings.js';
+import { RedlockBackend } from './redlock-backend.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
 
 interface Variant {
   readonly nodes: number;

@@ -1,9 +1,9 @@
 import { afterAll } from '@jest/globals';
-import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { REFUSED } from '../../support/stores/refused.js';
-import { ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
-import { TICK_TIME } from '../../../tools/servers/zookeeper-server.js';
+import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
+import { storeConformance } from '../../lib/testing/index.js';
+import { REFUSED } from '../support/stores/refused.js';
+import { ZookeeperBackend } from '../support/stores/zookeeper-backend.js';
+import { TICK_TIME } from '../../tools/servers/zookeeper-server.js';
 
 const backend = await ZookeeperBackend.start();
 afterAll(() => backend.stop());

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from '@jest/globals';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { memoryProcess } from '../../support/workers/memory-process.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
+import { storeConformance } from '../../lib/testing/index.js';
+import { memoryProcess } from '../support/workers/memory-process.js';
 
 const shared = memoryStore();
 

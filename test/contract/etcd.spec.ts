@@ -1,8 +1,8 @@
 import { afterAll } from '@jest/globals';
-import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { EtcdBackend } from '../../support/stores/etcd-backend.js';
-import { REFUSED } from '../../support/stores/refused.js';
+import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
+import { storeConformance } from '../../lib/testing/index.js';
+import { EtcdBackend } from '../support/stores/etcd-backend.js';
+import { REFUSED } from '../support/stores/refused.js';
 
 const backend = await EtcdBackend.start();
 afterAll(() => backend.stop());

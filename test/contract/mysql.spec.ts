@@ -1,0 +1,3 @@
+import { mysqlConformance } from '../support/stores/mysql-conformance.js';
+
+await mysqlConformance();

@@ -1,0 +1,3 @@
+import { postgresConformance } from '../support/stores/postgres-conformance.js';
+
+await postgresConformance();
