@@ -13,7 +13,7 @@ import {
   type ReleaseRequest,
   type StateRequest,
 } from './inspector.service.js';
-import { PAGE_FILES } from './page-files.js';
+import { PAGE_FILES } from './page-files.generated.js';
 
 /** The fields common to Express and Fastify requests. */
 interface HttpRequest {
