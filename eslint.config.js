@@ -66,7 +66,7 @@ export default defineConfig(
   },
   {
     // Tests hand over what the types forbid, look at bodies of unknown shape, and assert more than they must.
-    files: ['test/**/*.ts', 'sample-app/**/*.ts', 'tools/demo/**/*.ts'],
+    files: ['test/**/*.ts', 'sample-app/**/*.ts', 'tools/**/*.ts'],
     rules: {
       '@typescript-eslint/explicit-module-boundary-types': 'off',
       '@typescript-eslint/no-base-to-string': 'off',

@@ -108,7 +108,6 @@ const DETECTORS = {
   etcd: () => ['etcd', 'etcdctl'].every(findBinary),
   zookeeper: findZookeeper,
   sqlite: hasBetterSqlite3,
-  'better-sqlite3': hasBetterSqlite3,
   rabbitmq: findRabbitmq,
   chromium: findChromium,
 };

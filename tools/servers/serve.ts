@@ -3,12 +3,22 @@ import { once } from 'node:events';
 import { EtcdServer } from './etcd-server.js';
 import { MysqlServer } from './mysql-server.js';
 import { PostgresServer } from './postgres-server.js';
+import { RedisServer } from './redis/redis-server.js';
+import { startAll } from './server-process.js';
 import { ZookeeperServer } from './zookeeper-server.js';
 
 // Whether a commit is flushed to the disk.
 const durable = process.argv[3] === 'durable';
 
-const starters: Record<string, () => Promise<{ readonly url: string; stop(): Promise<void> }>> = {
+const starters: Record<string, () => Promise<{ readonly url: string; stop(): Promise<unknown> }>> = {
+  redis: () => RedisServer.start(),
+  redlock: async () => {
+    const nodes = await startAll(3, () => RedisServer.start());
+    return {
+      url: `redlock:${nodes.map(({ url }) => new URL(url).host).join(',')}`,
+      stop: () => Promise.all(nodes.map((node) => node.stop())),
+    };
+  },
   postgres: () =>
     PostgresServer.start(durable ? { fsync: 'on', synchronous_commit: 'on', full_page_writes: 'on' } : {}),
   mysql: () =>
@@ -20,7 +30,11 @@ const starters: Record<string, () => Promise<{ readonly url: string; stop(): Pro
   },
 };
 
-const server = await starters[process.argv[2] ?? '']?.();
+const server = await starters[process.argv[2] ?? '']?.().catch((error: unknown) => {
+  // Usually, the server is not installed. A stack trace would hide the message that says so.
+  console.error((error as Error).message);
+  process.exit(1);
+});
 if (server === undefined) throw new Error(`There is no server "${process.argv[2]}".`);
 console.log(server.url);
 process.stdin.resume();

@@ -1,12 +1,11 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { onEnd } from './cleanup.mjs';
-import { startRedis, startRedisNodes } from './redis.mjs';
 import { root } from './root.mjs';
 
-const entry = (name, protocol, start = (options) => startPrivateServer(name, options)) => ({
+const entry = (name, protocol) => ({
   protocol,
-  start,
+  start: (options) => startPrivateServer(name, options),
   variable: `TEST_${name.toUpperCase()}_URL`,
 });
 
@@ -14,8 +13,8 @@ const entry = (name, protocol, start = (options) => startPrivateServer(name, opt
  * For each store with a server: its URL scheme, how to start a private server, and the variable for an external one.
  */
 export const SERVERS = {
-  redis: entry('redis', /^rediss?:/, startRedis),
-  redlock: entry('redlock', /^redlock:/, () => startRedisNodes(3)),
+  redis: entry('redis', /^rediss?:/),
+  redlock: entry('redlock', /^redlock:/),
   postgres: entry('postgres', /^postgres(ql)?:/),
   mysql: entry('mysql', /^mysql:/),
   etcd: entry('etcd', /^https?:/),

@@ -168,7 +168,7 @@ const betterSqlite3Clients: Client[] = [
 describe.each<Client>([
   ...(hasServer('postgres') ? postgresClients : []),
   ...(hasServer('mysql') ? mysqlClients : []),
-  ...(hasServer('better-sqlite3') ? betterSqlite3Clients : []),
+  ...(hasServer('sqlite') ? betterSqlite3Clients : []),
   ['SQLite, the node:sqlite API', () => closing(new DatabaseSync(file), 'close')],
 ])('fencedRow() on %s', (_, connect) => {
   let db: SqlClient;

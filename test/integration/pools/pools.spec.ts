@@ -84,7 +84,7 @@ for (const { name, start, store, owners, hooks, others, otherClient } of servers
   });
 }
 
-if (hasServer('better-sqlite3')) {
+if (hasServer('sqlite')) {
   describe('sqliteStore', () => {
     const folder = mkdtempSync(join(tmpdir(), 'lock-pools-'));
     const filename = join(folder, 'app.db');

@@ -1,14 +1,15 @@
 import 'reflect-metadata';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis } from 'ioredis';
 import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
-import { binary } from '../../servers/binaries.mjs';
+import { tsImport } from 'tsx/esm/api';
+
+const { RedisServer } = await tsImport('../../servers/redis/redis-server.ts', import.meta.url);
 
 /** Starts a separate application, which stands for another process, and returns its `LockService`. */
 export async function locksOn(url) {
@@ -42,33 +43,17 @@ export async function inProcess(file, name, ...args) {
 
 /** Starts a redis-server without persistence. */
 export async function startRedis() {
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address();
-  await new Promise((resolve) => probe.close(resolve));
-  const server = spawn(
-    binary('redis-server'),
-    ['--port', port, '--save', '', '--appendonly', 'no', '--bind', '127.0.0.1'],
-    {
-      stdio: 'ignore',
-    },
-  );
-  const url = `redis://127.0.0.1:${port}`;
-  const client = new Redis(url, { maxRetriesPerRequest: null });
+  const server = await RedisServer.start();
+  const client = new Redis(server.url, { maxRetriesPerRequest: null });
   client.on('error', () => undefined);
   await client.ping();
-  const ended = once(server, 'exit');
-  const kill = async () => {
-    server.kill('SIGKILL');
-    await ended;
-  };
   return {
-    url,
+    url: server.url,
     client,
-    kill,
+    kill: () => server.kill(),
     async stop() {
       client.disconnect();
-      await kill();
+      await server.stop();
     },
   };
 }
