@@ -1,10 +1,12 @@
 // Installs the servers that the tests start, with apt, Homebrew or conda-forge. Fails if one is still missing.
 //
 // Usage: npm run setup:servers [-- <options>] [<server> ...]
-//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0, RabbitMQ and Chromium, for `npm run test:all`
+//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0, PgBouncer, RabbitMQ and Chromium, for test:all
 //   --conda     use conda-forge only, which needs no root
 //   --optional  use neither sudo nor Homebrew, and succeed even if a server is missing
 //   --report    install nothing, and list what the tests leave out
+//
+// With SKIP_SERVER_INSTALL=1, nothing is installed.
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +16,6 @@ import { CONDA_FOLDER, findBinary, hasServer, serverUrl } from './binaries.mjs';
 const STORE_SERVERS = {
   redis: { title: 'Redis and Redlock', apt: 'redis-server', brew: 'redis', conda: 'redis-server' },
   postgres: { title: 'PostgreSQL', apt: 'postgresql', brew: 'postgresql@17', conda: 'postgresql=17' },
-  pgbouncer: { title: 'PostgreSQL behind PgBouncer', apt: 'pgbouncer', brew: 'pgbouncer' },
   mysql: { title: 'MySQL and MariaDB', apt: 'mariadb-server', brew: 'mariadb', conda: 'mysql-server=8.4' },
   etcd: { title: 'etcd', apt: 'etcd-server etcd-client', brew: 'etcd', conda: 'etcd' },
   zookeeper: {
@@ -27,6 +28,7 @@ const STORE_SERVERS = {
 };
 const SERVERS = {
   ...STORE_SERVERS,
+  pgbouncer: { title: 'PgBouncer', apt: 'pgbouncer', brew: 'pgbouncer' },
   mariadb: { title: 'MariaDB', apt: 'mariadb-server', brew: 'mariadb' },
   mysql8: {
     title: 'MySQL 8.4',
@@ -74,7 +76,7 @@ function installWithApt() {
   const isRoot = process.getuid?.() === 0;
   const canElevate = !options.optional && findBinary('sudo');
   if (names.length === 0 || !findBinary('apt-get') || !(isRoot || canElevate)) return;
-  console.error(`Installing with apt: ${names.join(', ')} …`);
+  console.error(`Installing with apt (SKIP_SERVER_INSTALL=1 turns this off): ${names.join(', ')} …`);
   run(...(isRoot ? [] : ['sudo']), 'bash', '-c', APT_INSTALL, 'bash', ...names);
 }
 
@@ -126,6 +128,15 @@ function installWithConda() {
   }
 }
 
+function install() {
+  if (!options.conda) {
+    installWithApt();
+    installRedis6();
+    installWithHomebrew();
+  }
+  installWithConda();
+}
+
 function reportNotRun() {
   if (missing().length === 0) return;
   console.log('\nNot run, because the server or driver is not installed:');
@@ -140,6 +151,7 @@ function failIfMissing() {
   for (const name of missing()) {
     const { title, apt, brew, conda, isOptional, manual = 'add its binaries to the PATH' } = SERVERS[name];
     const routes = [
+      process.env.SKIP_SERVER_INSTALL && 'unset SKIP_SERVER_INSTALL',
       apt && `sudo apt-get install ${apt}`,
       brew && `brew install ${brew}`,
       conda && 'install micromamba and run this command again (needs no root)',
@@ -153,11 +165,6 @@ function failIfMissing() {
 if (options.report) {
   reportNotRun();
 } else {
-  if (!options.conda) {
-    installWithApt();
-    installRedis6();
-    installWithHomebrew();
-  }
-  installWithConda();
+  if (!process.env.SKIP_SERVER_INSTALL) install();
   if (!options.optional) failIfMissing();
 }
