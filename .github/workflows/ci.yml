@@ -17,7 +17,7 @@ jobs:
   all:
     name: All checks
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
@@ -33,7 +33,7 @@ jobs:
   node:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    timeout-minutes: 20
     strategy:
       fail-fast: false
       matrix:
@@ -44,4 +44,8 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - run: npm run test:unit
+      - name: Remove the runner's MySQL, which conflicts with MariaDB
+        run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
+      # Without root, `npm test` would leave out the stores whose server is missing.
+      - run: npm run setup:servers
+      - run: npm test
