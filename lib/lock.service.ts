@@ -140,7 +140,7 @@ export class LockService {
    * For a provider that campaigns for the lifetime of the application, use `@LeaderElection()`.
    *
    * @param key the name of the election. It is also the lock key, so do not use it for other locks.
-   * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`
+   * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`, and `template` to the key
    * @throws LockShutdownError if the application shuts down during the wait
    * @throws the `reason` of `options.signal` if it aborts during the wait
    */

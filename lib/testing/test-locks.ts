@@ -78,7 +78,7 @@ export interface OutageOptions {
  * const locks = testLocks();
  * // LockModule.forRoot(locks.options)
  * const rival = locks.contend('order:1'); // another owner holds the key
- * locks.lose('order:1'); // the holder loses its lock
+ * locks.lose('order:2'); // the holder loses its lock
  * locks.unavailable(); // the store stops responding
  * ```
  */

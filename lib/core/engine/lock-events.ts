@@ -69,7 +69,7 @@ export interface LockEvents {
     readonly reason: 'claimed' | 'overlap' | 'late' | 'shutdown';
     readonly holder?: string | undefined;
   };
-  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its mode and server. */
+  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its server. */
   storeOpened: {
     readonly store: string;
     readonly backend: string;
