@@ -1,4 +1,4 @@
-// The import rules of lib. ARCHITECTURE.md explains the layers.
+// The import rules of the repository, and of the layers within lib. ARCHITECTURE.md explains them.
 import { dirname, relative } from 'node:path/posix';
 import { STORE_ENTRY_POINTS } from './scripts/entry-points.mjs';
 
@@ -33,8 +33,43 @@ const layer = (name, from, allowed) => ({
   to: { path: '^lib/', pathNot: lib(...allowed) },
 });
 
+const folders = (...paths) => `^(${paths.join('|')})/`;
+
+/** Restricts which folders of the repository a folder may import. */
+const folder = (name, from, allowed) => ({
+  name,
+  severity: 'error',
+  from: { path: from },
+  to: { path: folders('lib', 'sample-app', 'scripts', 'tools', 'test'), pathNot: folders(...allowed) },
+});
+
 export default {
   forbidden: [
+    folder('lib-stands-alone', '^lib/', ['lib']),
+    folder('the-build-stands-alone', '^scripts/', ['scripts']),
+    folder('servers-stand-alone', '^tools/servers/', ['tools/servers']),
+    folder('the-sample-knows-only-the-package', '^sample-app/', ['sample-app', 'lib']),
+    folder('configuration-knows-no-test', '^[^/]+$', ['scripts', 'tools/servers']),
+    folder('a-tool-knows-no-test-and-no-other-tool', '^tools/([^/]+)/', [
+      'tools/($1|shared|servers)',
+      'scripts',
+      'sample-app',
+      'lib',
+    ]),
+    folder('tests-share-only-support', '^test/([^/]+)/', [
+      'test/($1|support)',
+      'tools',
+      'scripts',
+      'sample-app',
+      'lib',
+    ]),
+    {
+      name: 'applications-import-the-package-by-name',
+      severity: 'error',
+      from: { path: folders('sample-app', 'tools/demo', 'tools/benchmark') },
+      to: { path: '^lib/', dependencyTypesNot: ['aliased-tsconfig-paths'] },
+    },
+
     layer('utils-know-no-locks', lib('utils'), ['utils']),
     layer('foundation-knows-no-engine', lib(...FOUNDATION), FOUNDATION),
     layer('engine-knows-only-the-foundation', lib('core/engine'), [...FOUNDATION, 'core/engine']),
@@ -89,7 +124,7 @@ export default {
     {
       name: 'nothing-imports-integrations',
       severity: 'error',
-      from: { pathNot: lib('integrations') },
+      from: { path: '^lib/', pathNot: lib('integrations') },
       to: { path: lib('integrations') },
     },
     ...Object.entries(PEERS).map(([folder, names]) => ({
@@ -110,9 +145,19 @@ export default {
       name: 'dot-suffix-only-for-nest-roles',
       severity: 'error',
       from: {},
-      to: { path: '^lib/.*[.].*[.]ts$', pathNot: '[.](module|service|decorator|interceptor|controller|d)[.]ts$' },
+      to: {
+        path: '^lib/.*[.].*[.]ts$',
+        pathNot: '[.](module|service|decorator|interceptor|controller|generated|d)[.]ts$',
+      },
     },
-    { name: 'no-unresolvable', severity: 'error', from: {}, to: { couldNotResolve: true } },
+    {
+      name: 'no-unresolvable',
+      severity: 'error',
+      // The consumers have packages of their own. The demo's server adds the inspector's scripts to its page.
+      from: { pathNot: folders('test/package/consumers', 'tools/demo/public') },
+      // Only its types are declared, for the examples in the documentation.
+      to: { couldNotResolve: true, pathNot: '^@nestjs/locks$' },
+    },
     {
       name: 'only-declared-packages',
       comment: 'A user does not have what is only installed for development.',
@@ -126,6 +171,16 @@ export default {
   ],
   options: {
     doNotFollow: { path: 'node_modules' },
+    // The output of builds, whether or not it exists yet.
+    exclude: {
+      path: folders(
+        'dist',
+        '[.][.]/dist',
+        'sample-app/dist',
+        'tools/demo/dist',
+        'tools/site/[.]vitepress/(dist|cache|[.]temp)',
+      ),
+    },
     // A type-only import crosses a layer too: it would end up in the declarations.
     tsPreCompilationDeps: true,
     tsConfig: { fileName: 'tsconfig.json' },
