@@ -14,7 +14,6 @@ import {
   requireOne,
   resolveOptions,
   rules,
-  show,
   type ContendedInfo,
   type Duration,
   type LockOptions,
@@ -27,6 +26,7 @@ import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { LockModuleExtras } from './lock.module.js';
 import type { ContendedCall } from './nest/decorators/distributed-lock.decorator.js';
 import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
+import { show } from './utils/show.js';
 
 /** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
 export interface LockModuleOptions extends Omit<

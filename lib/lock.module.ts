@@ -1,6 +1,6 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { durationUnitWarnings, optionError, requireOptions, rules, show } from './core/options/index.js';
+import { durationUnitWarnings, optionError, requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
 import { LockService } from './lock.service.js';
@@ -12,6 +12,7 @@ import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { otherCopies } from './nest/other-copies.js';
 import { forwardService, LockRuntimeRef, provideRef, requireSingletonOptions } from './nest/runtime-ref.js';
+import { show } from './utils/show.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

@@ -1,5 +1,5 @@
 import { LockFencedError, LockOptionsError } from '../core/errors/index.js';
-import { show } from '../core/options/duration.js';
+import { show } from '../utils/show.js';
 
 /** A source of a fencing token: a lock, the result of {@link fencingFrom}, or the token itself. */
 export type Fenced = bigint | { readonly fencingToken: bigint };

@@ -1,5 +1,5 @@
 import { FencingHeaderError } from '../core/errors/index.js';
-import { show } from '../core/options/duration.js';
+import { show } from '../utils/show.js';
 import { tokenOf } from './fence.js';
 
 const TOKEN = 'fencing-token';

@@ -1,6 +1,7 @@
 import { LockUnavailableError } from '../core/errors/index.js';
 import { parseDuration, type Duration } from '../core/options/duration.js';
-import { methodsMissing, optionError, show } from '../core/options/index.js';
+import { methodsMissing, optionError } from '../core/options/index.js';
+import { show } from '../utils/show.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 
 /** An ioredis, iovalkey or node-redis client, for a single server or a cluster. */

@@ -3,8 +3,9 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
-import { isObject, optionError, readOptions, rules, show, type RulesFor } from '../core/options/index.js';
+import { isObject, optionError, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
+import { show } from '../utils/show.js';
 
 export interface HeaderKeyOptions {
   /**

@@ -7,12 +7,12 @@ import {
   readOptions,
   requireOptions,
   rules,
-  show,
   type Duration,
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
 import { checkCodec, type ResultCodec } from '../core/options/plain-data.js';
+import { show } from '../utils/show.js';
 
 /** The outcome of a run, as passed to `storeIf`. */
 export interface IdempotencyOutcome {

@@ -4,12 +4,13 @@ import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
-import { optionError, show } from '../core/options/index.js';
+import { optionError } from '../core/options/index.js';
 import { sizeOf } from '../core/options/plain-data.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { attempt } from '../utils/attempt.js';
 import { printable } from '../utils/printable.js';
+import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { CallQueue, outageReporter, type Call } from './call-queue.js';
 import {

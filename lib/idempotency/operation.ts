@@ -2,8 +2,9 @@
 import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { declaredParameters } from '../core/keys/parameters.js';
 import { parseTemplate, type Placeholder } from '../core/keys/template.js';
-import { optionError, show } from '../core/options/index.js';
+import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
+import { show } from '../utils/show.js';
 
 export type KeyFunction = (...args: never[]) => string;
 

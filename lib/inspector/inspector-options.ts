@@ -1,5 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
-import { hasMethod, optionError, readOptions, rules, show, type RulesFor, type Values } from '../core/options/index.js';
+import { hasMethod, optionError, readOptions, rules, type RulesFor, type Values } from '../core/options/index.js';
+import { show } from '../utils/show.js';
 
 /** A guard class or instance, as accepted by `@UseGuards()`. */
 export type InspectorGuard = Type<CanActivate> | CanActivate;

@@ -1,4 +1,5 @@
-import { hasMethod, optionError, show, type Rule } from '../core/options/index.js';
+import { hasMethod, optionError, type Rule } from '../core/options/index.js';
+import { show } from '../utils/show.js';
 import {
   recognize,
   type Client,

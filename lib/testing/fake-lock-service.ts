@@ -1,7 +1,6 @@
 import { LockEngine } from '../core/engine/lock-engine.js';
 import { LockOptionsError } from '../core/errors/index.js';
 import { Job } from '../core/jobs/job.js';
-import { show } from '../core/options/index.js';
 import { LockRuntime } from '../core/runtime/lock-runtime.js';
 import { readModuleOptions } from '../idempotency/idempotency-options.js';
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '../idempotency/idempotency-runtime.js';
@@ -10,6 +9,7 @@ import { resolveModuleOptions, type LockModuleOptions } from '../lock-module-opt
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/lock-metadata.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';
+import { show } from '../utils/show.js';
 import { testIdempotency, testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;

@@ -1,15 +1,8 @@
-import {
-  optionError,
-  readOptions,
-  rules,
-  show,
-  type Duration,
-  type RulesFor,
-  type Values,
-} from '../core/options/index.js';
+import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../core/options/index.js';
 import type { Executor } from '../sql/executor.js';
 import { DEFAULT_TABLES, lockTables, schemaName, type LockTables } from '../sql/table-names.js';
 import type { TableUser } from '../sql/tables/table-errors.js';
+import { show } from '../utils/show.js';
 
 /**
  * The locking mechanism of `lockInTransaction()`.

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { checkKey } from '../../lib/core/keys/lock-key.js';
-import { show } from '../../lib/core/options/index.js';
 import { serverUrl } from '../../lib/core/options/server-url.js';
+import { show } from '../../lib/utils/show.js';
 
 // At this size, code that backtracks does not finish.
 describe('input that provokes backtracking', () => {

@@ -1,3 +1,4 @@
+import { show } from '../../utils/show.js';
 import type {
   AcquireRequest,
   AcquireResult,
@@ -8,7 +9,6 @@ import type {
   StoreInspection,
   TransferRequest,
 } from '../contract/index.js';
-import { show } from '../options/duration.js';
 
 type Unchecked<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
 

@@ -1,5 +1,5 @@
+import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { show } from '../options/duration.js';
 import { checkKeys, refuseEmptySegment, valueEncoder } from './lock-key.js';
 import { declaredParameters, parametersOf, property, type Parameters, type ReadArgument } from './parameters.js';
 import { parseTemplate, type Placeholder } from './template.js';

@@ -1,6 +1,6 @@
 import { unwrapBsonId } from '../../utils/bson-id.js';
+import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { show } from '../options/duration.js';
 import { isObject } from '../options/rules.js';
 
 /**

@@ -1,4 +1,5 @@
 import ms from 'ms';
+import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 
 /** A number of milliseconds, or a string in the format of the `ms` package: `'500ms'`, `'30s'`, `'5m'`, `'1.5h'`. */
@@ -38,25 +39,4 @@ function toMilliseconds(value: unknown): number | undefined {
   if (typeof value !== 'string' || value === '' || value.length > 100) return undefined;
   const parsed: number | undefined = ms(value as ms.StringValue);
   return parsed;
-}
-
-/** Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL. */
-export function show(value: unknown): string {
-  if (typeof value === 'string') return `'${withoutCredentials(value)}'`;
-  if (typeof value === 'function') return 'a function';
-  if (typeof value === 'bigint') return `${value}n`;
-  if (typeof value === 'object' && value !== null) {
-    return Array.isArray(value) ? 'an array' : `an object (${Object.prototype.toString.call(value).slice(8, -1)})`;
-  }
-  return String(value);
-}
-
-/**
- * Avoids a regular expression: the input may come from a request, and a search from each `://` would take quadratic
- * time.
- */
-function withoutCredentials(text: string): string {
-  const start = text.indexOf('://');
-  const end = text.lastIndexOf('@');
-  return start < 0 || end < start ? text : `${text.slice(0, start)}://…${text.slice(end)}`;
 }

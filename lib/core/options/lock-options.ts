@@ -1,6 +1,7 @@
+import { show } from '../../utils/show.js';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../contract/index.js';
 import { LockOptionsError, type LockContendedError } from '../errors/index.js';
-import { show, type Duration } from './duration.js';
+import type { Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';

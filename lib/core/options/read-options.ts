@@ -1,5 +1,5 @@
+import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
-import { show } from './duration.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
 
 /** Constraints on an options object as a whole, and the context for its error messages. */

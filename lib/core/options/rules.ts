@@ -1,6 +1,7 @@
+import { show } from '../../utils/show.js';
 import type { Clock, LockStore } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
-import { parseDuration, show, type Duration, type DurationRule } from './duration.js';
+import { parseDuration, type Duration, type DurationRule } from './duration.js';
 
 /**
  * Validates one option and returns its parsed value. `value` is `undefined` if the option is not set; `name` and

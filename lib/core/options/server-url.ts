@@ -1,4 +1,4 @@
-import { show } from './duration.js';
+import { show } from '../../utils/show.js';
 import { optionError, type Rule } from './rules.js';
 
 export interface ServerUrl {

@@ -8,11 +8,11 @@ import {
   lockRulesExcept,
   readOptions,
   rules,
-  show,
   type ContendedInfo,
   type LockOptions,
   type RulesFor,
 } from '../../core/options/index.js';
+import { show } from '../../utils/show.js';
 import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
 import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
 import { injectService } from '../runtime-ref.js';

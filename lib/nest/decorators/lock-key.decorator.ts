@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import type { MethodInfo } from '../../core/keys/index.js';
-import { show } from '../../core/options/index.js';
+import { show } from '../../utils/show.js';
 
 const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
 

@@ -10,8 +10,8 @@ import {
   type StoreInspection,
 } from '../../core/contract/index.js';
 import { LockLostError, LockOptionsError } from '../../core/errors/index.js';
-import { show } from '../../core/options/duration.js';
 import { jitter } from '../../utils/backoff.js';
+import { show } from '../../utils/show.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { closedError } from '../common/store-errors.js';

@@ -1,6 +1,7 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { hasMethod, show } from '../../../core/options/index.js';
+import { hasMethod } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import type { EtcdSettings } from './etcd-options.js';
 import { EtcdRpc, internalsProblem, type EtcdCall, type EtcdCallOptions } from './etcd3-internals.js';
 

@@ -4,11 +4,11 @@ import {
   optionError,
   readOptions,
   rules,
-  show,
   type Duration,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { clientProblem, type EtcdClient } from './etcd-client.js';
 
 /** TLS certificates, in PEM format. */

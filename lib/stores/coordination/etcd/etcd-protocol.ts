@@ -1,4 +1,4 @@
-import { show } from '../../../core/options/duration.js';
+import { show } from '../../../utils/show.js';
 import { MalformedReplyError } from './etcd-errors.js';
 import type { KeyRange } from './etcd-names.js';
 

@@ -2,7 +2,8 @@ import { EventEmitter, once } from 'node:events';
 import { systemClock } from '../../../core/contract/index.js';
 import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { hasMethod, show } from '../../../core/options/index.js';
+import { hasMethod } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { within } from '../../common/deadline.js';
 import {
   checkInternals,

@@ -3,11 +3,11 @@ import {
   optionError,
   readOptions,
   rules,
-  show,
   type Duration,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { clientProblem, type RawClient, type ZookeeperAcl, type ZookeeperClient } from './zookeeper-client.js';
 
 /** Credentials for `addAuthInfo()`. */

@@ -1,5 +1,5 @@
 import { LockStoreError } from '../../../core/errors/index.js';
-import { show } from '../../../core/options/duration.js';
+import { show } from '../../../utils/show.js';
 import { bounded } from '../../common/deadline.js';
 import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
 import type { RawClient, Done, Stat } from './zookeeper-client.js';

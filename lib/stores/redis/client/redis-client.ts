@@ -1,5 +1,6 @@
 import keySlot from 'cluster-key-slot';
-import { hasMethod, show } from '../../../core/options/index.js';
+import { hasMethod } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 
 /** The members of an ioredis (5 or 6) or iovalkey client that the store uses. */
 export interface IoredisClient {

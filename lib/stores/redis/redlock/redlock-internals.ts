@@ -1,4 +1,5 @@
-import { isObject, optionError, rules, show, type Rule } from '../../../core/options/index.js';
+import { isObject, optionError, rules, type Rule } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 
 /**

@@ -4,12 +4,12 @@ import {
   requireOptions,
   rules,
   serverUrl,
-  show,
   type Duration,
   type Rule,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';

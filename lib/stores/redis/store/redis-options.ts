@@ -4,11 +4,11 @@ import {
   readOptions,
   rules,
   serverUrl,
-  show,
   type Duration,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
 import { appliedKeyPrefix } from '../client/node-redis-internals.js';
 import {

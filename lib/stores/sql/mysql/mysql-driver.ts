@@ -1,6 +1,7 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { hasMethod, show } from '../../../core/options/index.js';
+import { hasMethod } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
 import { driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
 import type { PooledClient } from '../pool/pooled-connection.js';
 import { optionsOf, TESTED_VERSIONS, type PoolLimits } from './mysql2-internals.js';

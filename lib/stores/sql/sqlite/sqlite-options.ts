@@ -3,7 +3,6 @@ import {
   optionError,
   readOptions,
   rules,
-  show,
   type Duration,
   type Rule,
   type RulesFor,
@@ -12,6 +11,7 @@ import {
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
 import { isSqliteDatabase } from '../../../sql/libraries.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
+import { show } from '../../../utils/show.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
 
 /** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */

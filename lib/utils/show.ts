@@ -1,0 +1,20 @@
+/** Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL. */
+export function show(value: unknown): string {
+  if (typeof value === 'string') return `'${withoutCredentials(value)}'`;
+  if (typeof value === 'function') return 'a function';
+  if (typeof value === 'bigint') return `${value}n`;
+  if (typeof value === 'object' && value !== null) {
+    return Array.isArray(value) ? 'an array' : `an object (${Object.prototype.toString.call(value).slice(8, -1)})`;
+  }
+  return String(value);
+}
+
+/**
+ * Avoids a regular expression: the input may come from a request, and a search from each `://` would take quadratic
+ * time.
+ */
+function withoutCredentials(text: string): string {
+  const start = text.indexOf('://');
+  const end = text.lastIndexOf('@');
+  return start < 0 || end < start ? text : `${text.slice(0, start)}://…${text.slice(end)}`;
+}
