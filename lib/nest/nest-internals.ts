@@ -1,5 +1,5 @@
-// What this package knows about Nest beyond its public API. ARCHITECTURE.md gives the reasons, and the effect if Nest
-// changes it.
+// What this package knows about Nest beyond its public API. docs/reference/private-apis.md gives the reasons, and the
+// effect if Nest changes it.
 import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ApplicationConfig, DiscoveryService, ModulesContainer } from '@nestjs/core';

@@ -96,7 +96,7 @@ export interface Client {
   readonly connections?: (instead: string) => Connections | UnusableReason;
 }
 
-/** The libraries that are refused if a private member is missing. ARCHITECTURE.md lists the members. */
+/** The libraries that are refused if a private member is missing. docs/reference/private-apis.md lists the members. */
 const TESTED_VERSIONS = { Prisma: '7', Drizzle: '0.45', Knex: '3', Sequelize: '6' };
 
 // Drivers come last, because ORMs have methods of the same names.
