@@ -9,6 +9,7 @@ import { validateEnvironment } from './environment.js';
 import { FlashSaleModule } from './flash-sale/flash-sale.module.js';
 import { LocalhostGuard } from './locks/localhost.guard.js';
 import { LockConfigService } from './locks/lock-config.service.js';
+import { OrdersModule } from './orders/orders.module.js';
 import { PaymentCallbackModule } from './payment-callback/payment-callback.module.js';
 import { PointsModule } from './points/points.module.js';
 
@@ -18,6 +19,7 @@ import { PointsModule } from './points/points.module.js';
     ScheduleModule.forRoot(),
     LockModule.forRootAsync({ isGlobal: true, useClass: LockConfigService }),
     LockInspectorModule.forRoot({ path: '/locks', guard: LocalhostGuard, showKeys: true }),
+    OrdersModule,
     FlashSaleModule,
     PaymentCallbackModule,
     ClusterCronModule,

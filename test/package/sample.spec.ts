@@ -1,82 +1,170 @@
-// Follows sample-app/README.md outside the repository: copy, install the tarball, `nest start`, curl.
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { spawn, type ChildProcess } from 'node:child_process';
+// Follows sample-app/README.md in a copy of the repository, so that nothing is rebuilt while other specs read it.
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, readFileSync } from 'node:fs';
-import { basename } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
-import { outputPattern, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
+import { hasServer } from '../../tools/servers/binaries.mjs';
+import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { blocksOf } from '../support/documentation.js';
+import { until } from '../support/time.js';
+import { outputPattern, run, TIMEOUT_MS } from './project.js';
 
-const readme = readFileSync('sample-app/README.md', 'utf8');
+const README = 'sample-app/README.md';
+const readme = readFileSync(README, 'utf8');
+const blocks = (language: string) =>
+  blocksOf({ file: README, text: readme })
+    .filter((block) => block.language === language)
+    .map(({ code }) => code.trim());
+
+const [START = '', PAY_TWICE = '', START_ON_REDIS = '', START_SECOND = ''] = blocks('sh');
+const payments = PAY_TWICE.match(/^curl [^&\n]+/gm)!;
 
 /** The commands in the README's console blocks, each with the output below it. They build on one another. */
-const examples = [...readme.matchAll(/^```console\n([^]*?)^```$/gm)]
-  .flatMap(([, block]) => block!.split(/^\$ /m).slice(1))
+const examples = blocks('console')
+  .flatMap((block) => block.split(/^\$ /m).slice(1))
   .map((example) => {
     const [command = '', ...output] = example.trim().split(/(?<!\\)\n/);
     return { command, output: output.join('\n'), path: /localhost:3000(\S+)/.exec(command)?.[1] };
   });
 
-let app: ChildProcess | undefined;
-let closed: Promise<unknown>;
-let host: string;
-let log = '';
+let clone: string;
+const running = new Set<Instance>();
 
-// Registered first, so that the application stops before its folder is removed.
-afterAll(async () => {
-  // npm starts the Nest CLI, which starts the application: signal the whole process group.
-  if (app?.pid && app.exitCode === null) process.kill(-app.pid, 'SIGTERM');
-  await closed;
-});
+/** A start command of the README, on a free port, and in a process group of its own, as in a terminal. */
+class Instance {
+  log = '';
+  /** Resolves when npm and every process that inherited its output have exited. */
+  readonly closed: Promise<unknown>;
+  readonly npm: ChildProcessWithoutNullStreams;
 
-const sandbox = useSandbox();
+  constructor(command: string) {
+    const { PATH, HOME } = process.env;
+    const args = command.replace('PORT=3001', 'PORT=0').split(' ');
+    this.npm = spawn('env', args, { cwd: clone, env: { PATH, HOME, PORT: '0' }, detached: true });
+    for (const stream of [this.npm.stdout, this.npm.stderr]) {
+      stream.on('data', (data: Buffer) => (this.log += data.toString()));
+    }
+    running.add(this);
+    this.closed = once(this.npm, 'close').then(() => running.delete(this));
+  }
 
-beforeAll(async () => {
-  const folder = sandbox.path('shop');
-  const filter = (path: string) => !/^(node_modules|dist|\.env)$|\.sqlite(-\w+)?$/.test(basename(path));
-  cpSync('sample-app', folder, { recursive: true, filter });
-  await run('npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', sandbox.tarball], folder);
-  host = await start(folder);
-  // The README shows the job history, which is empty until the first tick.
-  while ((await (await fetch(`http://${host}/jobs/report/runs`)).text()) === '[]') await setTimeout(100);
-}, TIMEOUT_MS);
+  static async start(command: string): Promise<Instance> {
+    const instance = new Instance(command);
+    await until(() => instance.host !== '' || !running.has(instance), TIMEOUT_MS);
+    if (!running.has(instance)) throw new Error(`${command} exited:\n${instance.log}`);
+    return instance;
+  }
 
-/** Runs `npm start` on a free port, and returns the host and port once the application listens. */
-function start(cwd: string): Promise<string> {
-  const { PATH, HOME } = process.env;
-  const child = spawn('npm', ['start'], { cwd, env: { PATH, HOME, PORT: '0' }, detached: true });
-  app = child;
-  closed = once(child, 'close');
-  return new Promise((resolve, reject) => {
-    const append = (data: Buffer) => {
-      log += data.toString();
-      const address = /Listening on http:\/\/([\d.]+:\d+)\D/.exec(log)?.[1];
-      if (address) resolve(address);
-    };
-    child.stdout.on('data', append);
-    child.stderr.on('data', append);
-    closed.then(() => reject(new Error(`npm start exited:\n${log}`)), reject);
-  });
+  get host(): string {
+    return /Listening on http:\/\/([\d.]+:\d+)\D/.exec(this.log)?.[1] ?? '';
+  }
+
+  async curl(command: string): Promise<string> {
+    const local = command.replace('localhost:3000', this.host).replace('curl', "curl --noproxy '*'");
+    return (await run('sh', ['-c', local])).trim();
+  }
+
+  signalGroup(signal: NodeJS.Signals): Promise<unknown> {
+    process.kill(-this.npm.pid!, signal);
+    return this.closed;
+  }
 }
 
-it('finds every curl command of the README', () => {
-  expect(examples).toHaveLength(readme.match(/\bcurl /g)!.length);
+const killAll = () => Promise.all([...running].map((instance) => instance.signalGroup('SIGKILL')));
+
+/** Sends the README's two payments at once. Only a request that has waited for the other finds the order paid. */
+async function expectOneToWait(instances: readonly [Instance, Instance], orderId: string): Promise<void> {
+  const outputs = await Promise.all(
+    instances.map((instance, index) => instance.curl(payments[index]!.replace('/42/', `/${orderId}/`))),
+  );
+  const outcomes = (lines: string[]) => lines.map((line) => line.replace(/[\d.,]+/, '…')).sort();
+  expect(outcomes(outputs)).toEqual(outcomes(blocks('text')[0]!.split('\n')));
+}
+
+beforeAll(() => {
+  clone = mkdtempSync(join(tmpdir(), 'lock-sample-'));
+  const filter = (path: string) => !/^(node_modules|dist|\.env)$|\.sqlite(-\w+)?$/.test(basename(path));
+  for (const path of ['.npmrc', 'package.json', 'package-lock.json', 'lib', 'sample-app', 'scripts']) {
+    cpSync(path, join(clone, path), { recursive: true, filter });
+  }
+  // scripts/bootstrap.mjs never installs into a link, and does not build a dist that is newer than the sources.
+  symlinkSync(resolve('node_modules'), join(clone, 'node_modules'));
+  cpSync('dist', join(clone, 'dist'), { recursive: true });
+});
+afterAll(async () => {
+  await killAll();
+  rmSync(clone, { recursive: true, force: true });
 });
 
-it.each(examples)('example $#: $path responds as documented', async ({ command, output }) => {
-  const response = await run('sh', [
-    '-c',
-    command.replace('localhost:3000', host).replace('curl', "curl --noproxy '*'"),
-  ]);
-  expect(response.trim()).toMatch(outputPattern(output));
+it.each(blocks('ts'))('code block %# is an excerpt of the file that is linked above it', (code) => {
+  const links = readme.slice(0, readme.indexOf(code)).match(/(?<=\]\()src\/[^)]+/g)!;
+  const unindented = (text: string) => text.replaceAll(/^ +/gm, '');
+  expect(unindented(readFileSync(`sample-app/${links.at(-1)}`, 'utf8'))).toContain(unindented(code));
 });
 
-it('logs no warnings while its jobs run', async () => {
-  const runs = async () => ((await (await fetch(`http://${host}/jobs/report/runs`)).json()) as unknown[]).length;
-  while ((await runs()) < 3) await setTimeout(100);
-  expect(log).not.toMatch(/WARN.*\[Lock/);
+it('finds every command of the README', () => {
+  expect(blocks('sh')).toHaveLength(4);
+  expect([...payments, ...examples]).toHaveLength(readme.match(/\bcurl /g)!.length);
 });
 
-it('serves the lock inspector', async () => {
-  expect((await fetch(`http://${host}/locks`)).status).toBe(200);
+describe('on SQLite', () => {
+  let first: Instance;
+  let second: Instance;
+  const reportRuns = async () => (JSON.parse(await first.curl('curl localhost:3000/jobs/report/runs')) as []).length;
+
+  beforeAll(async () => {
+    first = await Instance.start(START);
+    second = await Instance.start(START_SECOND);
+    // The README shows the job history, which is empty until the first tick.
+    await until(async () => (await reportRuns()) > 0);
+  }, TIMEOUT_MS);
+
+  it('a second payment waits for the first, on the same instance or on another', async () => {
+    await Promise.all([expectOneToWait([first, first], '42'), expectOneToWait([first, second], '43')]);
+  });
+
+  it.each(examples)('example $#: $path responds as documented', async ({ command, output }) => {
+    expect(await first.curl(command)).toMatch(outputPattern(output));
+  });
+
+  it('logs no warnings while its jobs run', async () => {
+    await until(async () => (await reportRuns()) >= 3);
+    expect(first.log).not.toMatch(/WARN.*\[Lock/);
+  });
+
+  it('serves the lock inspector', async () => {
+    expect((await fetch(`http://${first.host}/locks`)).status).toBe(200);
+  });
+
+  it('leaves no process behind after Ctrl-C, or after SIGTERM to npm alone', async () => {
+    second.npm.kill('SIGTERM');
+    await Promise.all([first.signalGroup('SIGINT'), second.closed]);
+    expect(first.log + second.log).not.toMatch(/error/i);
+  });
+});
+
+describe('on Redis', () => {
+  const startOn = (url: string) => START_ON_REDIS.replace('redis://localhost:6379', url);
+
+  if (hasServer('redis')) {
+    it('a second payment waits for the first', async () => {
+      const redis = await RedisServer.start();
+      try {
+        const instance = await Instance.start(startOn(redis.url));
+        await expectOneToWait([instance, instance], '44');
+        await instance.signalGroup('SIGINT');
+      } finally {
+        await redis.stop();
+      }
+    });
+  }
+
+  it('exits with the cause if the server is not running', async () => {
+    const instance = new Instance(startOn('redis://127.0.0.1:1'));
+    await instance.closed;
+    expect(instance.npm.exitCode).toBe(1);
+    expect(instance.log).toContain('ECONNREFUSED 127.0.0.1:1');
+  });
 });

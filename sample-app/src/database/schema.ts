@@ -3,6 +3,7 @@ import { sqliteSchema } from 'nestjs-distributed-lock/sqlite';
 
 /** Returns the DDL of the application. A production application would run it as a migration. */
 export const tables = (dialect: 'sqlite' | 'postgres'): readonly string[] => [
+  'CREATE TABLE IF NOT EXISTS paid_order (id TEXT PRIMARY KEY)',
   'CREATE TABLE IF NOT EXISTS item (id TEXT PRIMARY KEY, stock INTEGER NOT NULL)',
   'CREATE TABLE IF NOT EXISTS purchase (id TEXT PRIMARY KEY, item TEXT NOT NULL)',
   'CREATE TABLE IF NOT EXISTS shipment (id TEXT PRIMARY KEY, order_id TEXT NOT NULL)',

@@ -1,0 +1,17 @@
+import { Injectable } from '@nestjs/common';
+import { sql } from 'kysely';
+import { Database } from '../database/database.js';
+
+@Injectable()
+export class OrderRepository {
+  constructor(private readonly db: Database) {}
+
+  async isPaid(orderId: string): Promise<boolean> {
+    const { rows } = await sql`SELECT id FROM paid_order WHERE id = ${orderId}`.execute(this.db);
+    return rows.length > 0;
+  }
+
+  async markPaid(orderId: string): Promise<void> {
+    await sql`INSERT INTO paid_order (id) VALUES (${orderId}) ON CONFLICT DO NOTHING`.execute(this.db);
+  }
+}
