@@ -30,6 +30,7 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
   'docs/zh/tutorial.md': 'the same',
+  'sample-app/README.md': 'test/package/sample.spec.ts',
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.spec.ts',
   'docs/guides/consumers.md': 'test/integration/docs/redis.consumers.spec.ts and rabbitmq.redis.consumers.spec.ts',
   'docs/guides/detach.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
@@ -55,7 +56,9 @@ const NOT_HERE: Readonly<Record<string, string>> = {
 };
 const here = examples('ts').filter(
   ({ file, code }) =>
-    !Object.keys(NOT_HERE).some((name) => (name.startsWith('docs/') ? file.startsWith(name) : code.includes(name))),
+    !Object.keys(NOT_HERE).some((name) =>
+      /^(docs|sample-app)\//.test(name) ? file.startsWith(name) : code.includes(name),
+    ),
 );
 const withServers = here.filter(
   ({ code }) =>
