@@ -14,7 +14,7 @@ import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/in
 import { useCleanUps } from '../support/clean-ups.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { freePort } from '../../tools/servers/ports.js';
-import { elapse, Gate, until } from '../support/time.js';
+import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog } from './support/application.js';
 import { clientOf } from './support/rpc-client.js';
 
@@ -24,6 +24,7 @@ interface Edit {
 }
 
 const COUNT = 15;
+/** Makes queued work outlast a shutdown that does not wait for it. A longer delay cannot fail a test. */
 const WORK_MS = 20;
 
 const lock = (key: string | string[] = '<edit.document>') => DistributedLock(key, { wait: '1m' }) as MethodDecorator;
@@ -116,6 +117,7 @@ async function start(decorators: MethodDecorator[], shutdownTimeout = 30_000) {
     work,
     document,
     allAccepted,
+    shutdownBegun: () => closing.pass().then(nextTurn),
     send: () => Promise.all(edits().map((edit) => lastValueFrom(client.send<number>('message', edit)))),
     emit: async () => {
       for (const edit of edits()) client.emit('event', edit);
@@ -163,10 +165,10 @@ describe('a shutdown while another process holds the key', () => {
   }
 
   it('writes the events once the key is free', async () => {
-    const { app, document, emit, written } = await start([lock()]);
+    const { app, document, emit, shutdownBegun, written } = await start([lock()]);
     const held = await holdElsewhere(document);
     await emit();
-    await Promise.all([app.close(), elapse(100).then(() => held.release())]);
+    await Promise.all([app.close(), shutdownBegun().then(() => held.release())]);
     expect(await written()).toBe(COUNT);
   });
 

@@ -29,16 +29,15 @@ import { Test } from '@nestjs/testing';
 import * as Sentry from '@sentry/nestjs';
 import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
 import { Queue, type Job } from 'bullmq';
-import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { catchError, defer, finalize, lastValueFrom, NEVER, startWith, throwError, toArray, Observable } from 'rxjs';
-import { DistributedLock, LockService } from '../../lib/index.js';
+import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { elapse, Gate, nextTurn, until } from '../support/time.js';
+import { Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, lockModule } from './support/application.js';
-import { listen, platforms, type Platform } from './support/platforms.js';
+import { listen, platforms, watchDisconnects, type Platform } from './support/platforms.js';
 import { clientOf } from './support/rpc-client.js';
 
 /** An error of the application that resembles one of the package. */
@@ -105,8 +104,14 @@ afterAll(() => Promise.all([Sentry.close(), redis?.stop()]));
 
 type Application = Awaited<ReturnType<typeof start>>;
 
+interface Setup {
+  /** Whether the application has a BullMQ queue and its worker, which need Redis. */
+  readonly hasQueue?: boolean;
+  readonly lockOptions?: Partial<LockModuleOptions>;
+}
+
 /** Starts the application. Without `isLocked`, it contains nothing of the package. */
-async function start(isLocked: boolean, { adapter, open }: Platform) {
+async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue, lockOptions }: Setup = {}) {
   const Locked = (key: string): MethodDecorator =>
     isLocked ? (DistributedLock(key) as MethodDecorator) : () => undefined;
   const gate = new Gate();
@@ -224,17 +229,17 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
   const module = await Test.createTestingModule({
     imports: [
       SentryModule.forRoot(),
-      ...(isLocked ? [lockModule({ wait: '1s' })] : []),
+      ...(isLocked ? [lockModule(lockOptions)] : []),
       GraphQLModule.forRoot<ApolloDriverConfig>({
         driver: ApolloDriver,
         // Otherwise Apollo closes the HTTP server in onModuleDestroy().
         stopOnApplicationShutdown: true,
         typeDefs: 'type Query { act(outcome: String!): String }',
       }),
-      ...(redis ? [BullModule.forRoot({ connection, prefix }), BullModule.registerQueue({ name: 'orders' })] : []),
+      ...(hasQueue ? [BullModule.forRoot({ connection, prefix }), BullModule.registerQueue({ name: 'orders' })] : []),
     ],
     controllers: [Shop],
-    providers: [Orders, Queries, ...(redis ? [Worker] : []), { provide: APP_FILTER, useClass: SentryGlobalFilter }],
+    providers: [Orders, Queries, ...(hasQueue ? [Worker] : []), { provide: APP_FILTER, useClass: SentryGlobalFilter }],
   })
     .setLogger(log)
     .compile();
@@ -243,8 +248,6 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
   app.connectMicroservice(tcp);
   await app.startAllMicroservices();
   const url = await listen(app);
-  const sockets: Socket[] = [];
-  app.getHttpServer().on('connection', (socket: Socket) => sockets.push(socket));
   let closing: Promise<void> | undefined;
 
   return {
@@ -255,8 +258,7 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
     orders: app.get(Orders),
     close: () => (closing ??= app.close()),
     open: (path: string) => open(url, path),
-    /** Resolves when the server has noticed that all clients have disconnected. */
-    disconnected: () => until(() => sockets.every(({ closed }) => closed)).then(() => elapse(30)),
+    disconnected: watchDisconnects(app),
     async http(path: string): Promise<unknown> {
       const { status, headers, body } = await open(url, path).answer;
       return { status, body, headers: { ...headers, date: undefined } };
@@ -283,9 +285,9 @@ async function start(isLocked: boolean, { adapter, open }: Platform) {
 
 describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
   /** Runs a scenario on both applications, requires the same observations, and returns the scenario's result. */
-  async function compare<T>(scenario: (application: Application) => Promise<T>): Promise<T> {
+  async function compare<T>(scenario: (application: Application) => Promise<T>, setup?: Setup): Promise<T> {
     const observe = async (isLocked: boolean) => {
-      const application = await start(isLocked, platform);
+      const application = await start(isLocked, platform, setup);
       reported.length = 0;
       try {
         const result = await scenario(application);
@@ -383,36 +385,41 @@ describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
 
   if (hasServer('redis')) {
     it('completes and fails the same jobs', async () => {
-      const results = await compare(({ queue }) =>
-        forEachOutcome(async (outcome) => {
-          const added = await queue().add('act', outcome);
-          await until(async () => ['completed', 'failed'].includes(await added.getState()));
-          const { returnvalue, failedReason } = (await queue().getJob(added.id!))!;
-          return { returnvalue: returnvalue as unknown, failedReason };
-        }),
+      const results = await compare(
+        ({ queue }) =>
+          forEachOutcome(async (outcome) => {
+            const added = await queue().add('act', outcome);
+            await until(async () => ['completed', 'failed'].includes(await added.getState()));
+            const { returnvalue, failedReason } = (await queue().getJob(added.id!))!;
+            return { returnvalue: returnvalue as unknown, failedReason };
+          }),
+        { hasQueue: true },
       );
       expect(results).toMatchObject({ object: { returnvalue: { paid: true } }, bug: { failedReason: 'a bug' } });
     });
 
     it('leaves the remaining jobs in their queue at a shutdown', async () => {
-      const result = await compare(async ({ app, queue, gate, effects, close, jobCounts }) => {
-        await queue().addBulk(
-          Array.from({ length: 200 }, (_, index) => ({ name: 'act', data: index === 0 ? 'gated' : 'object' })),
-        );
-        await gate.reached;
-        Object.assign(app.get(SentryModule), { onModuleDestroy: () => gate.open() });
-        await close();
-        const { completed = 0, failed, waiting = 0 } = await jobCounts();
-        // How many jobs start before the worker closes is a matter of timing.
-        const ran = effects.splice(0).length;
-        return { failed, unaccounted: 200 - completed - waiting, ranWithoutCompleting: ran - completed };
-      });
+      const result = await compare(
+        async ({ app, queue, gate, effects, close, jobCounts }) => {
+          await queue().addBulk(
+            Array.from({ length: 200 }, (_, index) => ({ name: 'act', data: index === 0 ? 'gated' : 'object' })),
+          );
+          await gate.reached;
+          Object.assign(app.get(SentryModule), { onModuleDestroy: () => gate.open() });
+          await close();
+          const { completed = 0, failed, waiting = 0 } = await jobCounts();
+          // How many jobs start before the worker closes is a matter of timing.
+          const ran = effects.splice(0).length;
+          return { failed, unaccounted: 200 - completed - waiting, ranWithoutCompleting: ran - completed };
+        },
+        { hasQueue: true },
+      );
       expect(result).toEqual({ failed: 0, unaccounted: 0, ranWithoutCompleting: 0 });
     });
   }
 
   it('reports a programming error to Sentry, but not contention', async () => {
-    const { app, http, close } = await start(true, platform);
+    const { app, http, close } = await start(true, platform, { lockOptions: { wait: 0 } });
     reported.length = 0;
     const held = await app.get(LockService).acquire('intercepted:object');
     expect(await http('intercepted/object')).toMatchObject({

@@ -16,7 +16,6 @@ import { BaseRpcContext, EventPattern, MessagePattern, Payload, Server } from '@
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { Test } from '@nestjs/testing';
 import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import type { Socket } from 'node:net';
 import { from, lastValueFrom, map, Observable, of, race, timer } from 'rxjs';
 import { io } from 'socket.io-client';
 import { DataSource, type EntityManager } from 'typeorm';
@@ -25,9 +24,9 @@ import { DistributedLock, LockService, type LockModuleExtras, type LockModuleOpt
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
-import { elapse, Gate, nextTurn, until } from '../support/time.js';
+import { Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, keysOf, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { listen, platforms, watchDisconnects } from './support/platforms.js';
 
 const IDS = ['1', '2', '3', '4', '5'];
 const { open } = platforms[0]![1];
@@ -73,6 +72,7 @@ class Transaction {
       database.transaction(async (manager) => {
         context.getArgByIndex<{ manager: EntityManager }>(0).manager = manager;
         const result: unknown = await lastValueFrom(next.handle());
+        // Gives a lock that is released too early the time to admit the next request.
         await manager.query('SELECT pg_sleep(0.03)');
         return result;
       }),
@@ -212,8 +212,7 @@ async function start(decorators: (() => MethodDecorator)[], options?: Partial<Lo
   await app.startAllMicroservices();
   const url = await listen(app);
   cleanUps.push(() => app.close());
-  const sockets: Socket[] = [];
-  app.getHttpServer().on('connection', (socket: Socket) => sockets.push(socket));
+  const disconnected = watchDisconnects(app);
 
   const send = {
     HTTP: (path: string) => IDS.map((id) => open(url, `${path}/${id}`).leave),
@@ -234,14 +233,13 @@ async function start(decorators: (() => MethodDecorator)[], options?: Partial<Lo
       const disconnects = send[transport](handler);
       await until(() => accepted === IDS.length);
       for (const disconnect of disconnects) disconnect();
-      await until(() => sockets.every(({ closed }) => closed));
-      await elapse(20);
+      await disconnected();
       gate.open();
     },
   };
 }
 
-const allWritten = () => until(async () => (await written()) === IDS.length, 5_000);
+const allWritten = () => until(async () => (await written()) === IDS.length);
 
 const HANDLERS = [
   ['WebSocket', 'plain'],
@@ -281,7 +279,7 @@ describe.each([
     ['message', 'throughHandler'],
   ] as const)('has handled each %s when a custom transport acknowledges it: %s', async (pattern, deliver) => {
     const { gate, broker } = await start(decorators);
-    void elapse(20).then(() => gate.open());
+    void gate.reached.then(nextTurn).then(() => gate.open());
     await Promise.all(IDS.map((id) => broker[deliver](pattern, id)));
     expect(await written()).toBe(IDS.length);
   });
@@ -304,11 +302,10 @@ describe('an application whose key stays locked', () => {
     const { app, log, sendAndDisconnect } = await start([lock], { shutdownTimeout: 0 });
     await app.get(LockService).acquire('document');
     await sendAndDisconnect(transport, handler);
-    await until(async () => (await keysOf(app).waiting('document')) === IDS.length, 5_000);
+    await until(async () => (await keysOf(app).waiting('document')) === IDS.length);
     await app.close();
     await until(
       () => log.warnings.filter((line) => /the call for "document" was ended/.test(line)).length === IDS.length,
-      5_000,
     );
   });
 

@@ -194,21 +194,20 @@ describe.each([
   });
 
   it('adds one listener to a connection, however many resolvers of a request are waiting', async () => {
-    let most = 0;
-    app.getHttpServer().on('request', (request: IncomingMessage, response: ServerResponse) => {
-      const look = () => {
-        most = Math.max(most, response.listenerCount('close'), request.socket.listenerCount('close'));
-        if (!response.writableEnded) setTimeout(look, 2);
-      };
-      look();
+    let listeners!: () => number;
+    app.getHttpServer().on('request', ({ socket }: IncomingMessage, response: ServerResponse) => {
+      listeners = () => response.listenerCount('close') + socket.listenerCount('close');
     });
-    const mostFor = async (fields: string[]) => {
-      most = 0;
-      expect((await ask(`{ ${fields.join(' ')} }`)).errors).toBeUndefined();
-      return most;
+    const listenersWith = async (resolvers: number) => {
+      const held = await locks.acquire('order:7');
+      const fields = Array.from({ length: resolvers }, (_, index) => `f${index}: order(id: 7) { id }`);
+      const response = ask(`{ ${fields.join(' ')} }`);
+      await until(async () => (await keysOf(app).waiting('order:7')) === resolvers);
+      const count = listeners();
+      await held.release();
+      expect((await response).errors).toBeUndefined();
+      return count;
     };
-    const one = await mostFor(['order(id: 1) { id }']);
-    expect(one).toBeGreaterThan(0);
-    expect(await mostFor(Array.from({ length: 15 }, (_, i) => `f${i}: order(id: ${i}) { id }`))).toBe(one);
+    expect(await listenersWith(5)).toBe(await listenersWith(1));
   });
 });

@@ -11,6 +11,8 @@ import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 
 const PASSWORD = 'open-sesame';
+/** The timeout of a check that is expected to fail. */
+const BRIEF = { timeout: '100ms' };
 
 @Controller('health')
 class HealthController {
@@ -55,8 +57,8 @@ describe('LockHealthIndicator', () => {
     }
   });
 
-  const redis = (commandTimeout = 2_000) =>
-    redisStore({ url: server.url.replace('//', `//:${PASSWORD}@`), commandTimeout, connectTimeout: 2_000 });
+  const redis = (commandTimeout = 10_000) =>
+    redisStore({ url: server.url.replace('//', `//:${PASSWORD}@`), commandTimeout });
 
   async function start(options: LockModuleOptions) {
     const write = (line: unknown, ...rest: unknown[]) => void log.push([line, ...rest].join(' '));
@@ -70,8 +72,11 @@ describe('LockHealthIndicator', () => {
     log.length = 0;
   }
 
-  async function check(query = ''): Promise<{ status: number; text: string; locks: Record<string, unknown> }> {
-    const response = await fetch(url + query, { headers: { connection: 'close' } });
+  async function check(
+    options: Record<string, string> = {},
+  ): Promise<{ status: number; text: string; locks: Record<string, unknown> }> {
+    const query = new URLSearchParams({ timeout: '20s', ...options }).toString();
+    const response = await fetch(`${url}?${query}`, { headers: { connection: 'close' } });
     const text = await response.text();
     return { status: response.status, text, locks: JSON.parse(text).details?.locks };
   }
@@ -86,7 +91,7 @@ describe('LockHealthIndicator', () => {
       locks: { status: 'up', stores: { default: up('memory'), jobs: up('redis') } },
     });
     await server.kill();
-    const broken = await check();
+    const broken = await check(BRIEF);
     expect(broken).toMatchObject({
       status: 503,
       locks: {
@@ -96,7 +101,8 @@ describe('LockHealthIndicator', () => {
     });
     // The response must not reveal internal details.
     for (const secret of [PASSWORD, String(server.port), '127.0.0.1']) expect(broken.text).not.toContain(secret);
-    await check();
+    await check(BRIEF);
+
     await server.run();
     await until(async () => (await check()).status === 200);
     expect((await check()).locks).toMatchObject({ status: 'up' });
@@ -111,16 +117,19 @@ describe('LockHealthIndicator', () => {
   it('checks only the named store', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });
     await server.kill();
-    expect(await check('?store=default')).toMatchObject({ status: 200, locks: { stores: { default: up('memory') } } });
-    expect((await check('?store=jobs')).status).toBe(503);
-    expect((await check('?store=other')).status).toBe(500);
+    expect(await check({ store: 'default' })).toMatchObject({
+      status: 200,
+      locks: { stores: { default: up('memory') } },
+    });
+    expect((await check({ ...BRIEF, store: 'jobs' })).status).toBe(503);
+    expect((await check({ store: 'other' })).status).toBe(500);
   });
 
   it('times out on a store that does not respond', async () => {
     const store = redis(3_600_000);
     await start({ store });
     await server.pause();
-    const silent = await check('?timeout=100ms');
+    const silent = await check(BRIEF);
     expect(silent).toMatchObject({
       status: 503,
       locks: { status: 'down', stores: { default: down('redis', 'TIMEOUT') } },
@@ -131,7 +140,7 @@ describe('LockHealthIndicator', () => {
   it('checks a store that is not open yet, and none when locking is disabled', async () => {
     await server.kill();
     await start({ store: redis(), lazyConnect: true });
-    expect((await check()).status).toBe(503);
+    expect((await check(BRIEF)).status).toBe(503);
     await server.run();
     await until(async () => (await check()).status === 200);
     expect((await check()).status).toBe(200);

@@ -23,13 +23,14 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { get } from 'node:http';
-import type { AddressInfo, Socket } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { map, throwError, type Observable } from 'rxjs';
 import { DistributedLock, LockModule, LockService, type LockStore } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { gatedStream, Gauge } from './support/application.js';
+import { watchDisconnects } from './support/platforms.js';
 
 @Injectable()
 class Never implements CanActivate {
@@ -229,14 +230,12 @@ describe.each([
   });
 
   it('lets a running handler acquire further locks after its client has disconnected', async () => {
-    const connected = once(app.getHttpServer(), 'connection');
+    const disconnected = watchDisconnects(app);
     const request = get(`${url}/paid`);
     request.on('error', () => undefined);
     await until(async () => !(await free('paid')));
-    const [socket] = (await connected) as [Socket];
     request.destroy();
-    await until(() => socket.closed);
-    await nextTurn();
+    await disconnected();
     app.get(Orders).gate.open();
     await until(() => free('paid'));
     expect(app.get(Payments).booked).toEqual(['9', 'free']);

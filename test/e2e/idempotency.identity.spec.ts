@@ -15,7 +15,6 @@ import {
 import { ModuleRef } from '@nestjs/core';
 import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
-import fc from 'fast-check';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
@@ -64,19 +63,17 @@ describe('two methods', () => {
   const IDS = ['1', 'x-1', 'pay:1', 'pay-1', '["pay","1"]'];
 
   it('never receive the result of each other or of run(), or else the application does not start', async () => {
-    const uses = fc.array(fc.constantFrom(...USES), { minLength: 2, maxLength: 3 });
-    await fc.assert(
-      fc.asyncProperty(uses, async (chosen) => {
-        const providers = chosen.map((use, index) => handlerWith(use, `method ${index}`));
-        const app = await start({ providers }).catch((error: unknown) => {
-          if (!isLockError(error) || !error.message.includes('the same key or name')) throw error;
-        });
-        if (app === undefined) return;
-        for (const id of IDS) expect(await app.get(IdempotencyService).run(id, () => 'run()')).toBe('run()');
-        for (const [index, provider] of providers.entries())
-          for (const id of IDS) expect(await app.get(provider).handle(id)).toBe(`method ${index}`);
-      }),
-    );
+    const pairs = USES.flatMap((one, index) => USES.slice(index).map((other) => [one, other]));
+    for (const pair of pairs) {
+      const providers = pair.map((use, index) => handlerWith(use, `method ${index}`));
+      const app = await start({ providers }).catch((error: unknown) => {
+        if (!isLockError(error) || !error.message.includes('the same key or name')) throw error;
+      });
+      if (app === undefined) continue;
+      for (const id of IDS) expect(await app.get(IdempotencyService).run(id, () => 'run()')).toBe('run()');
+      for (const [index, provider] of providers.entries())
+        for (const id of IDS) expect(await app.get(provider).handle(id)).toBe(`method ${index}`);
+    }
   });
 
   it.each<[string, Use, Use]>([

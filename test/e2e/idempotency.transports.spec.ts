@@ -14,7 +14,6 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { until } from '../support/time.js';
 import { lockModule } from './support/application.js';
 import { clientOf } from './support/rpc-client.js';
 
@@ -133,6 +132,6 @@ if (hasServer('redis')) {
     const jobs = await queue.addBulk(['a', 'a', 'b'].map((id) => ({ name: 'pay', data: { id } })));
     const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events)));
     expect(results[0]).toBe(results[1]);
-    await until(() => runs === 2);
+    expect(runs).toBe(2);
   });
 }

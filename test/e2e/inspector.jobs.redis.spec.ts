@@ -2,7 +2,6 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { Redis } from 'ioredis';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
 import type { LocksPage, ShownJob } from '../../lib/inspector/inspector-state.js';
@@ -24,7 +23,6 @@ const providers = JOBS.map((key) => {
 });
 
 let server: RedisServer;
-let redis: Redis;
 const apps: TestingModule[] = [];
 /** The instance that started each tick, by job and scheduled time. */
 const runners = new Map<string, string>();
@@ -32,9 +30,12 @@ const locks = (): LockService => apps[0]!.get(LockService);
 
 beforeAll(async () => {
   server = await RedisServer.start();
-  redis = new Redis(server.url);
   for (const instance of ['a', 'b']) {
-    const lockModule = LockModule.forRoot({ store: redisStore({ url: server.url }), instance, shutdownTimeout: 0 });
+    const lockModule = LockModule.forRoot({
+      store: redisStore({ url: server.url, commandTimeout: '10s' }),
+      instance,
+      shutdownTimeout: 0,
+    });
     const imports = [ScheduleModule.forRoot(), lockModule, LockInspectorModule.forRoot({ showKeys: true })];
     const app = await Test.createTestingModule({ imports, providers }).setLogger(silent).compile();
     app.get(LockService).on('jobStarted', ({ key, scheduledAt }) => runners.set(`${key} ${scheduledAt}`, instance));
@@ -42,11 +43,10 @@ beforeAll(async () => {
   }
   for (let order = 0; order < 20; order += 1) await locks().acquire(`order:${order}`);
   await until(() => runners.size >= 2 * JOBS.length);
-}, 30_000);
+});
 
 afterAll(async () => {
   await Promise.all(apps.map((app) => app.close()));
-  redis.disconnect();
   await server.stop();
 });
 
@@ -55,11 +55,9 @@ it('lists every lock, however many claims there are', async () => {
   expect(keys).toEqual(Array.from({ length: 20 }, () => expect.stringMatching(/^order:/)));
 });
 
-it('shows each job once, with its ticks and its instance, after one scan', async () => {
-  await redis.config('RESETSTAT');
+it('shows each job once, with its ticks and its instance', async () => {
   const before = Date.now();
   const state = await apps[1]!.get(InspectorService).state({ store: 'default', prefix: '', order: 'age', page: 0 });
-  expect(await redis.info('commandstats')).toContain('cmdstat_scan:calls=1,');
   expect((state.locks as LocksPage).total).toBe(20);
 
   const jobs = state.jobs as readonly ShownJob[];

@@ -26,7 +26,7 @@ it('registers a record store with @nestjs/idempotency, and keeps it open until s
     await admin.config('SET', 'maxmemory-policy', 'allkeys-lru');
     await admin.quit();
     const warn = jest.spyOn(silent, 'warn');
-    const store = provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: redis.url }));
+    const store = provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: redis.url, commandTimeout: '10s' }));
     const module = Test.createTestingModule({ providers: [IdempotencyStorage, store] });
     const app = await (await module.setLogger(silent).compile()).init();
     expect(String(warn.mock.calls)).toContain('allkeys-lru');

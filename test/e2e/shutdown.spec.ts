@@ -48,11 +48,11 @@ describe('a shutdown', () => {
       async (order) => {
         const results: unknown[] = [];
         const hooked = withHook(hook, async (locks) => {
-          await elapse(30_000);
-          const work = () => locks.withLock('key', (lock) => elapse(1_000).then(() => !lock.signal.aborted));
+          await elapse(3_000);
+          const work = () => locks.withLock('key', (lock) => elapse(100).then(() => !lock.signal.aborted));
           results.push(...(await Promise.all([work(), work()])));
         });
-        const imports = [hooked, LockModule.forRoot({ store: memoryStore() })];
+        const imports = [hooked, LockModule.forRoot({ store: memoryStore(), shutdownTimeout: '1s' })];
         const { app, locks } = await start(...(order === 'before' ? imports : imports.reverse()));
         await app.close();
         expect(results).toEqual([true, true]);
@@ -77,11 +77,11 @@ describe('a shutdown', () => {
 
     it('keeps the key of long work that the hook awaits, and only aborts its signal', async () => {
       const { app, locks } = await start(
-        LockModule.forRoot({ store: memoryStore() }),
+        LockModule.forRoot({ store: memoryStore(), shutdownTimeout: '1s' }),
         withHook(hook, () => work),
       );
       const work: Promise<unknown> = locks.withLock('key', (lock) =>
-        elapse(60_000).then(() => [lock.held, lock.signal.reason as unknown]),
+        elapse(6_000).then(() => [lock.held, lock.signal.reason as unknown]),
       );
       await app.close();
       expect(await work).toEqual([true, expect.any(LockShutdownError)]);
@@ -139,12 +139,12 @@ describe('a shutdown', () => {
   });
 
   it('ends after twice shutdownTimeout if calls that hang never stop', async () => {
-    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore(), shutdownTimeout: '1s' }));
     const load = setInterval(() => void locks.acquire(`key:${performance.now()}`).catch(() => undefined), 100);
     await elapse(200);
     const seconds = await secondsOf(app.close());
     clearInterval(load);
-    expect(seconds).toBe(20);
+    expect(seconds).toBe(2);
   });
 
   it('takes the lock from a holder that hangs, after one shutdownTimeout', async () => {
@@ -177,9 +177,14 @@ if (hasServer('redis')) {
       late = await locks.withLock('key', async () => 'ran');
     });
     try {
-      const { app, locks } = await start(LockModule.forRoot({ store: redisStore({ client }) }), hooked);
+      const { app, locks } = await start(
+        LockModule.forRoot({ store: redisStore({ client, commandTimeout: '10s' }) }),
+        hooked,
+      );
       const running = locks.withLock('key', () => gate.pass().then(() => 'finished'));
       await gate.reached;
+      // This hook runs only after the calls in flight have ended.
+      if (hook === 'onApplicationShutdown') gate.open();
       await app.close();
       expect(await running).toBe('finished');
       expect(late).toBe('ran');

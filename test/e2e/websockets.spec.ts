@@ -155,7 +155,7 @@ describe('WebSocket gateways', () => {
 
   const next = (event: string) =>
     new Promise<unknown>((resolve) => client.once(event, (data: unknown) => resolve(data)));
-  const ask = (event: string, data: object = {}) => client.timeout(3000).emitWithAck(event, data) as Promise<unknown>;
+  const ask = (event: string, data: object = {}) => client.emitWithAck(event, data) as Promise<unknown>;
 
   it('runs messages one at a time under the key from their payload', async () => {
     const answers = await Promise.all(['7', '007', '7'].map((id) => ask('pay', { id })));

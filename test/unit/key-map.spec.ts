@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { expect, it } from '@jest/globals';
 import { KeyMap } from '../../lib/utils/key-map.js';
 
@@ -17,7 +18,8 @@ it.each([0, 1_000])('has the same entries as a Map while keys come and go, besid
       each.set(`key:${step % 701}`, { step });
       each.delete(`key:${(step * 7) % 701}`);
     }
-    expect(map.get(`key:${(step * 3) % 701}`)).toEqual(model.get(`key:${(step * 3) % 701}`));
+    const key = `key:${(step * 3) % 701}`;
+    assert.deepEqual(map.get(key), model.get(key));
   }
   expect(Object.fromEntries(map.entries())).toStrictEqual(Object.fromEntries(model));
   expect(map.values()).toHaveLength(model.size);

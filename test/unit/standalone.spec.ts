@@ -1,6 +1,10 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { createLockService, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
+import { elapse } from '../support/time.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('createLockService()', () => {
   it('returns a LockService whose store is open, and closes it once when disposed', async () => {
@@ -23,7 +27,7 @@ describe('createLockService()', () => {
     let closing: Promise<void> | undefined;
     const held = await locks.withLock('key', async (lock) => {
       closing = locks.close();
-      await new Promise((resolve) => setTimeout(resolve, 10));
+      await elapse(1_000);
       return lock.held;
     });
     await closing;

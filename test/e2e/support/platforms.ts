@@ -4,7 +4,9 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { once } from 'node:events';
 import { get } from 'node:http';
 import { connect, constants } from 'node:http2';
+import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
+import { nextTurn, until } from '../../support/time.js';
 
 export interface Answer {
   readonly status: number;
@@ -37,6 +39,14 @@ export async function listen(app: INestApplication): Promise<string> {
   await app.listen(0, '127.0.0.1');
   const { port } = app.getHttpServer().address() as { port: number };
   return `http://127.0.0.1:${port}`;
+}
+
+/** Tracks new connections. The returned function resolves once the server has handled the end of all of them. */
+export function watchDisconnects(app: INestApplication): () => Promise<void> {
+  const open = new Set<Socket>();
+  // Not `socket.closed`, which is already true before the listeners have run.
+  app.getHttpServer().on('connection', (socket: Socket) => open.add(socket.once('close', () => open.delete(socket))));
+  return () => until(() => open.size === 0).then(nextTurn);
 }
 
 function overHttp1(url: string, path: string): Exchange {

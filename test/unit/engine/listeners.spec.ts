@@ -2,8 +2,11 @@ import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
 import type { LockService } from '../../../lib/index.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
 
 // An event listener may abort the signal of the call that emitted the event.
+useVirtualTime();
+
 let locks: LockService;
 let rival: LockService;
 let call: AbortController;

@@ -57,7 +57,6 @@ describe('a key template', () => {
         void [one, two];
       },
     });
-    const seen = new Map<string, string>();
     for (const template of [
       'k:<one>:<two>',
       'k/<one>/<two>',
@@ -88,13 +87,8 @@ describe('a key template', () => {
         '😀',
         'x\n',
       ];
-      for (const a of parts) {
-        for (const b of parts) {
-          const key = `${template} ${keyOf(template, two, [a, b])}`;
-          expect([key, seen.get(key)]).toEqual([key, undefined]);
-          seen.set(key, `${a}|${b}`);
-        }
-      }
+      const keys = parts.flatMap((a) => parts.map((b) => keyOf(template, two, [a, b])));
+      expect(keys.filter((key, index) => keys.indexOf(key) !== index)).toEqual([]);
     }
   });
 
@@ -332,10 +326,10 @@ describe('parameter names', () => {
     [
       'a computed name',
       method({
-        async [Symbol.iterator](one: string) {
+        async ['M'.toLowerCase()](one: string) {
           return one;
         },
-      } as never),
+      }),
       '<one>',
       ['1'],
       '1',
@@ -371,13 +365,7 @@ describe('parameter names', () => {
       '1',
     ],
   ])('are found with %s', (_, fn, template, args, key) => {
-    // Object.values() skips symbol keys.
-    const target =
-      fn ??
-      (async function (one: string) {
-        return one;
-      } as AnyFunction);
-    expect(keyOf(template, target, args)).toBe(key);
+    expect(keyOf(template, fn, args)).toBe(key);
   });
 
   it('are not guessed where another decorator has wrapped the method', () => {

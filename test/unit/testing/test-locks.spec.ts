@@ -147,7 +147,6 @@ describe('lose()', () => {
   it('wakes a callback that awaits its signal', async () => {
     const app = service();
     const running = app.withLock('x', { onLost: 'throw' }, async ({ signal }) => once(signal, 'abort'));
-    while (!locks.held('x')) await Promise.resolve();
     await new Promise(setImmediate);
     locks.lose('x');
     await expect(running).rejects.toMatchObject({ code: 'LOCK_LOST' });
