@@ -34,7 +34,7 @@ let keys = 0;
 /** The helpers and resources of one test. Durations are multiplied by the store's time scale. */
 export class ConformanceContext {
   readonly #cleanUps: (() => unknown)[] = [];
-  readonly timeScale: number;
+  readonly #timeScale: number;
   /** The command timeout of the test's stores, in ms. */
   readonly commandTimeout: number;
 
@@ -42,7 +42,7 @@ export class ConformanceContext {
     private readonly options: StoreConformance,
     injectsFault: boolean,
   ) {
-    this.timeScale = options.timeScale ?? 1;
+    this.#timeScale = options.timeScale ?? 1;
     this.commandTimeout = this.ms(injectsFault ? FAULT_COMMAND_TIMEOUT_MS : COMMAND_TIMEOUT_MS);
   }
 
@@ -57,7 +57,7 @@ export class ConformanceContext {
   }
 
   ms(duration: number): number {
-    return duration * this.timeScale;
+    return duration * this.#timeScale;
   }
 
   sleep(duration: number): Promise<void> {
@@ -89,7 +89,7 @@ export class ConformanceContext {
   /** Starts an engine on its own store. With `open: false` it connects on first use. */
   async process({ open = true, store, ...options }: StartOptions = {}): Promise<EngineProcess> {
     store ??= await this.options.createStore(this.commandTimeout);
-    const started = new EngineProcess(store, this.timeScale, options);
+    const started = new EngineProcess(store, this.#timeScale, options);
     this.onEnd(() => started.engine.close(0));
     if (open) await started.engine.open();
     return started;
@@ -164,6 +164,12 @@ export class ConformanceContext {
     return queue;
   }
 
+  /** Asserts that the waiters still wait after a wrong grant has had time to arrive. A stall cannot make it fail. */
+  async stillWaiting(...waiters: readonly Queued[]): Promise<void> {
+    await this.sleep(50);
+    for (const { outcome } of waiters) assert.equal(outcome, 'waiting');
+  }
+
   /** Awaits the promise, and fails the test with a message that names `what` if it times out. */
   async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT_MS): Promise<T> {
     const controller = new AbortController();
@@ -179,10 +185,11 @@ export class ConformanceContext {
   }
 
   /** Polls until the condition is true. */
-  async eventually(condition: () => boolean | Promise<boolean>, what: string, duration = TIMEOUT_MS): Promise<void> {
-    const deadline = performance.now() + this.ms(duration);
+  async eventually(condition: () => boolean | Promise<boolean>, what: string): Promise<void> {
+    const timeout = this.ms(TIMEOUT_MS);
+    const deadline = performance.now() + timeout;
     while (!(await condition())) {
-      assert.ok(performance.now() < deadline, `timed out after ${this.ms(duration)} ms waiting for ${what}`);
+      assert.ok(performance.now() < deadline, `timed out after ${timeout} ms waiting for ${what}`);
       await sleep(10);
     }
   }
@@ -261,13 +268,13 @@ function waitingStore(store: LockStore): LockStore {
   });
 }
 
-/** Returns a proxy of the store with `members` added or overridden. */
-function withMembers<T extends object>(store: LockStore, members: T): LockStore & T {
+/** Returns a proxy of the store with `members` overridden. */
+function withMembers(store: LockStore, members: Partial<LockStore>): LockStore {
   return new Proxy(store, {
     get(target, name) {
       if (name in members) return Reflect.get(members, name) as unknown;
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === 'function' ? (value.bind(target) as unknown) : value;
     },
-  }) as LockStore & T;
+  });
 }

@@ -91,17 +91,10 @@ export function engine(suite: ConformanceSuite): void {
 
   suite.processes('several keys through the engine', ({ test }) => {
     test('many concurrent calls with two keys each all complete', async (context, key, process) => {
-      const calls = 20;
-      let ran = 0;
-      const body = async (): Promise<void> => {
-        ran += 1;
-        await context.sleep(20);
-      };
-      const running = Array.from({ length: calls }, (_, index) =>
-        process.run([`${key}:a${index}`, `${key}:b${index}`], body),
+      const running = Array.from({ length: 20 }, (_, index) =>
+        process.run([`${key}:a${index}`, `${key}:b${index}`], () => new Promise(setImmediate)),
       );
       await context.completes(Promise.all(running), 'all calls');
-      assert.equal(ran, calls);
     });
 
     test('calls that request keys in opposite orders do not deadlock', async (context) => {

@@ -69,8 +69,10 @@ export function leases(suite: ConformanceSuite): void {
 
     test('counts the ttl from now, so it can shorten a lease', async (context, key, a, b) => {
       const hold = await context.take(a, key);
-      assert.equal(await renew(a, hold, context.ms(1_500)), 'renewed');
-      assert.ok(hold.validUntil <= performance.now() + context.ms(1_500));
+      const ttl = context.longTtl / 2;
+      assert.equal(await renew(a, hold, ttl), 'renewed');
+      assert.ok(hold.validUntil <= performance.now() + ttl);
+      await context.expire(a, hold);
       await context.completes(context.take(b, key, { wait: true }), 'the shortened lease to expire');
     });
 

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
-import { EXCLUSIVE, modeOf, SHARED, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
-import type { ConformanceContext } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
 /**
@@ -38,8 +37,7 @@ function shared(suite: ConformanceSuite): void {
       assert.equal(writer.outcome, 'waiting');
       await reader.release();
       const hold = await context.completes(writer.hold(), 'the writer to get the key');
-      await context.sleep(50);
-      assert.deepEqual([later[0]?.outcome, later[1]?.outcome], ['waiting', 'waiting']);
+      await context.stillWaiting(...later);
       await hold.release();
       const together = await context.completes(Promise.all(later.map((each) => each.hold())), 'both readers, together');
       for (const each of together) assert.equal(await each.release(), true);
@@ -167,8 +165,7 @@ function permits(suite: ConformanceSuite): void {
       const holds = await Promise.all(five);
       const two = await context.queue(b, key, { mode: modeOf(2) });
       await holds[0]?.release();
-      await context.sleep(50);
-      assert.equal(two.outcome, 'waiting');
+      await context.stillWaiting(two);
       await holds[1]?.release();
       await context.completes(two.hold(), 'the holder that allows only one other');
       assert.equal(await context.attempt(a, key, { mode: modeOf(5) }), undefined);
@@ -192,7 +189,7 @@ function permits(suite: ConformanceSuite): void {
         for (let round = 0; round < 8; round += 1) {
           // Copied, so that each hold is a separate entry in the set.
           const mode = { ...([EXCLUSIVE, SHARED, modeOf(2), modeOf(3)][(index + round) % 4] as LockMode) };
-          const hold = await waitFor(context, store, key, mode);
+          const hold = await context.take(store, key, { mode, wait: true });
           const limits = [...held.add(mode)].map(({ limit }) => limit);
           assert.ok(limits.length <= Math.min(...limits), `holders with the limits ${limits.join(', ')} at once`);
           await new Promise(setImmediate);
@@ -204,10 +201,4 @@ function permits(suite: ConformanceSuite): void {
       assert.equal(await stores[0].inspect(key), undefined);
     });
   });
-}
-
-async function waitFor(context: ConformanceContext, store: LockStore, key: string, mode: LockMode): Promise<StoreHold> {
-  const result = await store.acquire(context.request(key, { mode, wait: true }));
-  assert.ok(result.acquired);
-  return result.hold;
 }

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockErrorCode } from '../../core/errors/index.js';
 import { assertHolder, rejection, succeeds } from './assertions.js';
 import type { ConformanceContext } from './conformance-context.js';
@@ -8,6 +7,7 @@ import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Not scaled, because no lease is involved: the test only waits for a refused connection. */
 const WAIT_MS = 2_000;
+const BRIEF_OUTAGE_MS = 300;
 
 export const OUTAGES = [
   ['pauseServer', 'a server that does not respond'],
@@ -46,7 +46,7 @@ export function outages(suite: ConformanceSuite): void {
       faultTest(fault, `a waiter gets its key after ${name}`, (context, cause, key) =>
         waiterGetsKey(context, key, async () => {
           const end = await cause();
-          await context.sleep(300);
+          await context.sleep(BRIEF_OUTAGE_MS);
           await end();
         }),
       );
@@ -126,7 +126,8 @@ export function outages(suite: ConformanceSuite): void {
       const store = await create();
       context.onEnd(() => store.close());
       const refused = [process.acquire(context.key(), { wait: Infinity }), store.open()].map(succeeds);
-      await sleep(100);
+      // Its failure shows that the process has tried to connect.
+      await rejection(process.acquire(context.key(), { wait: 0 }), LockErrorCode.Unavailable);
       await context.completes(Promise.all([process.engine.close(0), store.close(), ...refused]), 'close()');
       assert.deepEqual(await Promise.all(refused), [false, false]);
     });

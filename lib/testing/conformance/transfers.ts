@@ -51,8 +51,7 @@ export function transfers(suite: ConformanceSuite): void {
       const old = await context.take(a, key);
       const waiter = await context.queue(c, key);
       const hold = await transfer(context, b, old);
-      await context.sleep(50);
-      assert.equal(waiter.outcome, 'waiting');
+      await context.stillWaiting(waiter);
       assert.equal(await hold?.release(), true);
       const next = await context.completes(waiter.hold(), 'the waiter to get the key');
       if (next.fence !== undefined) assert.ok(next.fence > (hold?.fence ?? 0n));

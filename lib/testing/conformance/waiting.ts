@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceContext, Queued } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
@@ -10,8 +9,7 @@ export function waiting(suite: ConformanceSuite): void {
       for (let round = 0; round < 5; round += 1) {
         const hold = await context.take(a, key);
         const waiter = await context.queue(b, key);
-        await context.sleep(20);
-        assert.ok(waiter.outcome === 'waiting');
+        await context.stillWaiting(waiter);
         assert.equal(await hold.release(), true);
         const next = await context.completes(waiter.hold(), 'the release to reach the waiter');
         assert.equal(await context.isTaken(a, key), true);
@@ -28,8 +26,7 @@ export function waiting(suite: ConformanceSuite): void {
       const waiters = [await context.queue(b, key), await context.queue(b, key)];
       await hold.release();
       const first = await context.completes(Promise.race(waiters.map((waiter) => waiter.hold())), 'the first of two');
-      await context.sleep(50);
-      assert.equal(waiters.filter((waiter) => waiter.outcome === 'granted').length, 1);
+      await context.stillWaiting(...waiters.filter(({ request }) => request.owner !== first.owner));
       await first.release();
       await context.completes(Promise.all(waiters.map((waiter) => waiter.hold())), 'the second of two');
     });
@@ -94,13 +91,11 @@ export function waiting(suite: ConformanceSuite): void {
       let holders = 0;
       const work = stores.map(async (store) => {
         for (let round = 0; round < 10; round += 1) {
-          const owner = ownerToken();
-          const result = await store.acquire(context.request(key, { owner, wait: true }));
-          assert.ok(result.acquired);
+          const hold = await context.take(store, key, { wait: true });
           assert.equal((holders += 1), 1);
           await new Promise(setImmediate);
           holders -= 1;
-          assert.equal(await result.hold.release(), true);
+          assert.equal(await hold.release(), true);
         }
       });
       await context.completes(Promise.all(work), '40 holds');
@@ -109,19 +104,19 @@ export function waiting(suite: ConformanceSuite): void {
 
   if (!suite.guarantees.fifo) return;
   suite.stores('queue order', ({ test }) => {
-    test('waiters are served in arrival order', async (context, key) => {
-      const [holder, ...others] = await context.stores(5);
-      const hold = await context.take(holder as never, key);
+    test('waiters are served in arrival order', async (context, key, holder) => {
+      const others = await context.stores(4);
+      const hold = await context.take(holder, key);
       const queue = await context.queueAll([...others, ...others], key);
       await hold.release();
       await serveInOrder(context, queue);
     });
 
     for (const [index, position] of ['front', 'middle', 'back'].entries()) {
-      test(`a waiter that leaves the ${position} of the queue does not reorder the others`, async (context, key) => {
-        const stores = await context.stores(6);
-        const hold = await context.take(stores[5] as never, key);
-        const queue = await context.queueAll(stores.slice(0, 5), key);
+      test(`a waiter that leaves the ${position} of the queue does not reorder the others`, async (context, key, holder) => {
+        const stores = await context.stores(5);
+        const hold = await context.take(holder, key);
+        const queue = await context.queueAll(stores, key);
         await (queue.splice(2 * index, 1)[0] as Queued).leave();
         await hold.release();
         await serveInOrder(context, queue);
