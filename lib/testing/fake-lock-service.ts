@@ -1,16 +1,8 @@
 import { LockEngine } from '../core/engine/lock-engine.js';
-import { LockOptionsError } from '../core/errors/index.js';
-import { Job } from '../core/jobs/job.js';
 import { LockRuntime } from '../core/runtime/lock-runtime.js';
-import { readModuleOptions } from '../idempotency/idempotency-options.js';
-import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '../idempotency/idempotency-runtime.js';
-import { idempotentMethodIn } from '../idempotency/idempotent.decorator.js';
 import { resolveModuleOptions, type LockModuleOptions } from '../lock-module-options.js';
 import { LockService } from '../lock.service.js';
-import { locksOf } from '../nest/lock-metadata.js';
-import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';
-import { show } from '../utils/show.js';
-import { testIdempotency, testLocks } from './test-locks.js';
+import { testLocks } from './test-locks.js';
 
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
 
@@ -33,53 +25,4 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
   );
   const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
   return new LockService(runtime);
-}
-
-/**
- * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of
- * their own, with the options of {@link testIdempotency}.
- *
- * @param instance an object created with `new`; it is modified and returned
- * @param locks the service to lock with; objects that share one exclude each other. Default: a new {@link
- * fakeLockService}
- * @throws LockOptionsError when no method of the object has `@DistributedLock`, `@Idempotent` or a job decorator
- * @example
- * ```ts
- * const orders = withTestLocks(new OrderService(repository));
- * await orders.pay(7);
- * ```
- */
-export function withTestLocks<T extends object>(instance: T, locks: LockService = fakeLockService()): T {
-  if (!hasDecoratedMethod(instance)) {
-    throw new LockOptionsError(
-      `withTestLocks(): ${show(instance)} has no method with @DistributedLock or @Idempotent. Pass an instance of a class that has one.`,
-    );
-  }
-  if (!(locks instanceof LockService)) {
-    throw new LockOptionsError(
-      `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Pass fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
-    );
-  }
-  const records = new IdempotencyRuntime(readModuleOptions(testIdempotency()));
-  // Not enumerable, so that deep equality checks in tests ignore them.
-  const hidden = { configurable: true, writable: true };
-  return Object.defineProperties(instance, {
-    [LOCK_RUNTIME.property]: { ...hidden, value: new LockRuntimeRef(locks.runtime) },
-    [IDEMPOTENCY_RUNTIME.property]: { ...hidden, value: new IdempotencyRuntimeRef(records) },
-  });
-}
-
-function hasDecoratedMethod(instance: unknown): boolean {
-  for (let object: unknown = instance; Object(object) === object; object = Object.getPrototypeOf(object)) {
-    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(object as object))) {
-      if (
-        typeof value === 'function' &&
-        (locksOf(value as object).length > 0 ||
-          Job.declaredBy(object as object, name) !== undefined ||
-          idempotentMethodIn(object as object, name) !== undefined)
-      )
-        return true;
-    }
-  }
-  return false;
 }

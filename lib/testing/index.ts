@@ -9,7 +9,9 @@ export type {
 } from './conformance/conformance-options.js';
 export { recordConformance } from './conformance/record-conformance.js';
 export { storeConformance } from './conformance/store-conformance.js';
-export { fakeLockService, withTestLocks } from './fake-lock-service.js';
+export { fakeLockService } from './fake-lock-service.js';
 export { manualClock, type ManualClock } from './manual-clock.js';
-export { testIdempotency, testLocks } from './test-locks.js';
+export { testIdempotency } from './test-idempotency.js';
+export { testLocks } from './test-locks.js';
 export type { OutageOptions, Rival, TakenLock, TestLocks, TestLocksOptions, TestModuleOptions } from './test-locks.js';
+export { withTestLocks } from './with-test-locks.js';

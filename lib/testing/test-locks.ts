@@ -12,8 +12,6 @@ import { fencingToken } from '../core/engine/hand-off.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { checkKey } from '../core/keys/index.js';
 import { isObject, readOptions, rules, type RulesFor } from '../core/options/index.js';
-import type { IdempotencyModuleOptions } from '../idempotency/idempotency-options.js';
-import { memoryRecords } from '../stores/memory/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';
 
 const SHAPE = { callSite: 'testLocks()', example: '{ clock: manualClock() }' };
@@ -84,21 +82,6 @@ export interface OutageOptions {
  */
 export function testLocks(options?: TestLocksOptions): TestLocks {
   return new TestLocks(options);
-}
-
-/**
- * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a
- * handler whose key comes from the request, such as one with `header()`: the handler then runs without a record.
- * Requests are served as in production.
- *
- * @example
- * ```ts
- * const imports = [IdempotencyModule.forRoot(testIdempotency())];
- * Test.createTestingModule({ imports, controllers: [OrdersController] });
- * ```
- */
-export function testIdempotency(): IdempotencyModuleOptions {
-  return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true };
 }
 
 /** The controls of a test's in-memory store. Create it with {@link testLocks}. */

@@ -15,8 +15,8 @@ export interface ProcessOptions {
   readonly label?: string;
 }
 
-export type RequestOptions = Partial<Omit<LockRequest, 'key'>>;
-type CallOptions<T> = RequestOptions & Partial<BodyCall<T>['options']> & Pick<BodyCall<T>, 'onContended'>;
+type RequestOptions = Partial<Omit<LockRequest, 'key'>>;
+type CallOptions<T> = Pick<RequestOptions, 'wait'> & Pick<BodyCall<T>, 'onContended'>;
 
 /** An engine with its own store, which represents one application process. */
 export class EngineProcess {
@@ -50,13 +50,12 @@ export class EngineProcess {
     body: (lock: Lock) => T | Promise<T>,
     options: CallOptions<T> = {},
   ): Promise<T> {
-    const { onLost = 'report', reentrant = false, onContended, signal, ...request } = options;
+    const { onContended, ...request } = options;
     const call: BodyCall<T> = {
       backend: this.#backend,
       keys: typeof keys === 'string' ? [keys] : keys,
-      options: { ...this.#defaults, ...request, reentrant, onLost, enabled: true },
+      options: { ...this.#defaults, ...request, reentrant: false, onLost: 'report', enabled: true },
       onContended,
-      signal,
     };
     return this.engine.run(call, body);
   }
