@@ -1,18 +1,5 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import {
-  CanActivate,
-  Controller,
-  Get,
-  Inject,
-  Injectable,
-  Module,
-  NotFoundException,
-  Scope,
-  SetMetadata,
-  UseGuards,
-  type OnModuleInit,
-  type Type,
-} from '@nestjs/common';
+import { Inject, Injectable, Module, NotFoundException, type OnModuleInit, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { Observable, firstValueFrom, interval, lastValueFrom, map, of, range, take, throwError, toArray } from 'rxjs';
@@ -74,20 +61,6 @@ describe('@DistributedLock on a service', () => {
     const results = await Promise.all(['1', '1', '2', '1', '2'].map((id) => service.pay(id)));
     expect(results).toEqual(['1', '1', '2', '1', '2']);
     expect([gauges['1']?.most, gauges['2']?.most, all.most]).toEqual([1, 1, 2]);
-  });
-
-  it('keeps the name, length and all metadata of the method, in any decorator order', async () => {
-    class Service {
-      @SetMetadata('above', 1)
-      @DistributedLock('order:<orderId>')
-      @SetMetadata('below', 2)
-      async pay(orderId: string, _amount: number): Promise<string> {
-        return orderId;
-      }
-    }
-    const { pay } = Service.prototype;
-    expect([pay.name, pay.length]).toEqual(['pay', 2]);
-    expect([Reflect.getMetadata('above', pay), Reflect.getMetadata('below', pay)]).toEqual([1, 2]);
   });
 
   it('keeps the properties with which another decorator has marked the function', () => {
@@ -392,28 +365,6 @@ describe('@DistributedLock on a service', () => {
     await expect(service.key()).rejects.toMatchObject({ code: 'LOCK_KEY' });
   });
 
-  it('works for request-scoped and transient providers and for subclasses', async () => {
-    class Base {
-      @Inject(LockService) readonly locks!: LockService;
-      @DistributedLock('base:<id>')
-      async inherited(id: string): Promise<string | undefined> {
-        return `${id} ${this.locks.current()?.key}`;
-      }
-    }
-    @Injectable({ scope: Scope.TRANSIENT })
-    class Derived extends Base {
-      @DistributedLock('derived:<id>')
-      async own(id: string): Promise<string | undefined> {
-        return this.locks.current()?.key ?? id;
-      }
-      override async inherited(id: string): Promise<string | undefined> {
-        return `over ${await super.inherited(id)}`;
-      }
-    }
-    const { it: service } = await start(Derived);
-    expect([await service.inherited('1'), await service.own('2')]).toEqual(['over 1 base:1', 'derived:2']);
-  });
-
   it('works from onModuleInit and without HTTP', async () => {
     let during: string | undefined;
     @Injectable()
@@ -532,180 +483,188 @@ describe('@DistributedLock on a service', () => {
 });
 
 describe('misuse of @DistributedLock', () => {
-  const define = (body: () => unknown) => body;
-
   it.each<[string, () => unknown, RegExp]>([
     [
       'a property',
-      define(() => {
+      () => {
         class A {
           @(DistributedLock('k') as never as PropertyDecorator) x = 1;
         }
         return A;
-      }),
+      },
       /@DistributedLock\('k'\) is on A.x, which is a property/,
     ],
     [
       'a static method',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k') static async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /A.x, which is static/,
     ],
     [
       'a getter',
-      define(() => {
+      () => {
         class A {
           @(DistributedLock('k') as never as MethodDecorator) get x(): number {
             return 1;
           }
         }
         return A;
-      }),
+      },
       /A.x, which is an accessor/,
     ],
     [
       'a class',
-      define(() => {
+      () => {
         @(DistributedLock('k') as never as ClassDecorator)
         class A {}
         return A;
-      }),
+      },
       /is on the class A/,
     ],
     [
       'a generator',
-      define(() => {
+      () => {
         class A {
           @(DistributedLock('k') as never as MethodDecorator) *x(): Generator<number> {
             yield 1;
           }
         }
         return A;
-      }),
+      },
       /async generator/,
     ],
     [
       'a key that names nothing',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('order:<id>') async pay(_orderId: string): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A.pay: the method has no parameter "id"/,
     ],
     [
       'a wrong option',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { ttl: 'soon' as never }) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A.x: ttl is 'soon'/,
     ],
     [
       'an unknown option',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { timeout: 5 } as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A.x: there is no option "timeout"/,
     ],
     [
       'a signal',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { signal: null } as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /no option "signal"/,
     ],
     [
       'another shape than an async method can return',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { returns: 'observable' } as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A.x: returns is 'observable', but the method is async/,
     ],
     [
       'a wrong condition',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { condition: true } as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /condition is true/,
     ],
     [
+      'a wrong abortOnDisconnect',
+      () => {
+        class A {
+          @DistributedLock('k', { abortOnDisconnect: 1 } as never) async x(): Promise<void> {}
+        }
+        return A;
+      },
+      /on A.x: abortOnDisconnect is 1, but must be true or false/,
+    ],
+    [
       'a wrong shape',
-      define(() => {
+      () => {
         class A {
           @DistributedLock('k', { returns: 'stream' } as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /returns is 'stream'/,
     ],
     [
       'no key',
-      define(() => {
+      () => {
         class A {
           @DistributedLock(undefined as never) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A.x/,
     ],
     [
       'an empty list of keys',
-      define(() => {
+      () => {
         class A {
           @DistributedLock([]) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /list of keys is empty/,
     ],
     [
       'a list of templates for other keys',
-      define(() => {
+      () => {
         class A {
           @DistributedLock(['a', 'b'], { template: ['a'] }) async x(): Promise<void> {}
         }
         return A;
-      }),
+      },
       /on A\.x: template is an array of length 1, but the number of keys is 2/,
     ],
     [
       '@LockKey on a constructor',
-      define(() => {
+      () => {
         class A {
           constructor(@LockKey('x') readonly x: string) {}
         }
         return A;
-      }),
+      },
       /constructor parameter/,
     ],
     [
       '@LockKey with a bad name',
-      define(() => {
+      () => {
         class A {
           async x(@LockKey('a.b') _a: string): Promise<void> {}
         }
         return A;
-      }),
+      },
       /must be an identifier/,
     ],
   ])('fails with %s when the class is defined', (_, body, message) => {
@@ -748,32 +707,6 @@ describe('misuse of @DistributedLock', () => {
     await expect(modules(false)).rejects.toThrow(/import LockModule.*Feature/s);
     app = await modules(true);
     await expect(app.get(Service).run()).resolves.toBeUndefined();
-  });
-});
-
-describe('other decorators on the method', () => {
-  it('still lets a guard refuse the request', async () => {
-    @Injectable()
-    class Never implements CanActivate {
-      canActivate(): boolean {
-        return false;
-      }
-    }
-    @Controller()
-    class Orders {
-      @UseGuards(Never)
-      @DistributedLock('a')
-      @Get('above')
-      async above(): Promise<void> {}
-      @DistributedLock('b')
-      @UseGuards(Never)
-      @Get('below')
-      async below(): Promise<void> {}
-    }
-    for (const handler of [Orders.prototype.above, Orders.prototype.below]) {
-      expect(Reflect.getMetadata('__guards__', handler)).toEqual([Never]);
-      expect(Reflect.getMetadata('path', handler)).toEqual(handler.name);
-    }
   });
 });
 

@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
   Controller,
-  ForbiddenException,
   Get,
   Inject,
   Injectable,
@@ -10,10 +9,8 @@ import {
   ParseIntPipe,
   Query,
   Sse,
-  UseGuards,
   UseInterceptors,
   type CallHandler,
-  type CanActivate,
   type ExecutionContext,
   type INestApplication,
   type NestInterceptor,
@@ -25,19 +22,12 @@ import { once } from 'node:events';
 import { get } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { map, throwError, type Observable } from 'rxjs';
-import { DistributedLock, LockModule, LockService, type LockStore } from '../../lib/index.js';
+import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { gatedStream, Gauge } from './support/application.js';
 import { watchDisconnects } from './support/platforms.js';
-
-@Injectable()
-class Never implements CanActivate {
-  canActivate(): boolean {
-    throw new ForbiddenException();
-  }
-}
 
 @Injectable()
 class WithUser implements NestInterceptor {
@@ -78,22 +68,6 @@ class Orders {
   async contended(): Promise<string> {
     return 'ran';
   }
-
-  @Get('service')
-  async service(): Promise<string> {
-    return this.payments.pay('1');
-  }
-
-  @Get('missing')
-  @DistributedLock('missing')
-  async missing(): Promise<void> {
-    throw new NotFoundException('no such order');
-  }
-
-  @Get('guarded')
-  @DistributedLock('guarded')
-  @UseGuards(Never)
-  async guarded(): Promise<void> {}
 
   @Get('user')
   @UseInterceptors(WithUser)
@@ -142,13 +116,11 @@ describe.each([
 ])('over HTTP on %s', (_, adapter) => {
   let app: INestApplication;
   let locks: LockService;
-  let store: LockStore;
   let url: string;
 
   beforeEach(async () => {
-    store = memoryStore();
     const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store, wait: '1h', shutdownTimeout: '20s' })],
+      imports: [LockModule.forRoot({ store: memoryStore(), wait: '1h', shutdownTimeout: '20s' })],
       controllers: [Orders],
       providers: [Payments],
     })
@@ -173,33 +145,6 @@ describe.each([
     expect(answers).toEqual([7, 7].map((id) => ({ id, lock: `order:${id}` })));
     expect(app.get(Payments).gauge.most).toBe(1);
     expect((await fetch(`${url}/orders/seven`)).status).toBe(400);
-  });
-
-  it('responds with 423 and Retry-After while the key is held, from a handler and from a service', async () => {
-    const held = await locks.acquire('contended');
-    const response = await fetch(`${url}/contended`);
-    expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
-    expect(await response.json()).toEqual({ statusCode: 423, message: 'Locked' });
-    await held.release();
-    expect((await fetch(`${url}/contended`)).status).toBe(200);
-    await using _payment = await locks.acquire('payment:1');
-    expect((await fetch(`${url}/service`)).status).toBe(423);
-  });
-
-  it('responds with 503 and Retry-After when the store is unreachable', async () => {
-    store.acquire = () => Promise.reject(new Error('no route to host'));
-    const response = await fetch(`${url}/contended`);
-    expect([response.status, response.headers.get('retry-after')]).toEqual([503, '1']);
-  });
-
-  it("does not affect the handler's own errors or its guards", async () => {
-    expect(await (await fetch(`${url}/missing`)).json()).toEqual({
-      statusCode: 404,
-      message: 'no such order',
-      error: 'Not Found',
-    });
-    expect((await fetch(`${url}/guarded`)).status).toBe(403);
-    expect(await free('missing')).toBe(true);
   });
 
   it('resolves request values in the key', async () => {

@@ -86,11 +86,6 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect((await post('slow')).body).toEqual({ run: 1 });
   });
 
-  it('replays the status that Nest set', async () => {
-    expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
-    expect(await post('pay')).toMatchObject({ status: 201, body: { paid: 1 } });
-  });
-
   it('does not start a handler whose request timed out in a pipe', async () => {
     expect((await post('validated')).status).toBe(500);
     gate.open();

@@ -17,15 +17,11 @@ import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { failureOf } from '../support/failure.js';
 
 const compile = (...imports: (ReturnType<typeof LockModule.forRoot> | (new () => unknown))[]) =>
   Test.createTestingModule({ imports }).setLogger(silent).compile();
 
-const failure = async (promise: Promise<unknown>): Promise<Error> =>
-  promise.then(
-    () => fail(),
-    (error: unknown) => error as Error,
-  );
 const fail = (): never => {
   throw new Error('it should have failed');
 };
@@ -147,7 +143,7 @@ describe('LockModule', () => {
     ],
     ['a directory that is not there', () => sqliteStore({ filename: '/nowhere/at/all/locks.db' }), /nowhere/],
   ])('reports at bootstrap what is wrong with %s', async (_, store, message) => {
-    const error = await failure(compile(LockModule.forRoot({ store: store() })));
+    const error = await failureOf(compile(LockModule.forRoot({ store: store() })));
     expect(error).toMatchObject({ code: 'LOCK_STORE', message: expect.stringMatching(message) });
     expect(inspect(error, { depth: 10, showHidden: true })).not.toContain('s3cret');
   });
@@ -461,7 +457,7 @@ describe('an application that starts again in one process', () => {
     });
     const imported = LockModule.forRoot({ store });
     await (await (await compile(imported)).init()).close();
-    const error = await failure(compile(imported));
+    const error = await failureOf(compile(imported));
     expect(error).toBeInstanceOf(LockOptionsError);
     expect(error.message).toMatch(/closed with an earlier application.*forRootAsync\(\{ useFactory/);
   });
@@ -522,7 +518,7 @@ describe('LockService with bad input', () => {
     ['an unknown store', (locks) => locks.inspect('k', { store: 'x' }), 'LOCK_OPTIONS', /no store "x"/],
   ])('refuses %s', async (_, call, code, message) => {
     const app = await compile(LockModule.forRoot({ store: memoryStore() }));
-    const error = await failure(Promise.resolve().then(() => call(app.get(LockService))));
+    const error = await failureOf(Promise.resolve().then(() => call(app.get(LockService))));
     expect(error).toMatchObject({ code, message: expect.stringMatching(message) });
     await app.close();
   });

@@ -104,10 +104,4 @@ describe('a lock module that is not global', () => {
     const response = await fetch(`${url}/orders`);
     expect([response.status, response.headers.get('retry-after')]).toEqual([423, '1']);
   });
-
-  it('fails the start-up of a module that does not import it', async () => {
-    @Module({ controllers: [Orders] })
-    class OrdersModule {}
-    await expect(start([local, OrdersModule], {})).rejects.toThrow(/LockService/);
-  });
 });

@@ -59,6 +59,26 @@ describe.each(uses)('%s with %s', (callSite, name, advice, use) => {
     });
   });
 
+  it('names the required version if the installed one is too old', async () => {
+    const minimum = { version: '5', exports: 'added' };
+    const library = { name, exports: 'old', minimum, load: async () => ({ names: { old: true } }) };
+    const failure = use(library);
+    await expect(failure).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
+    await expect(failure).rejects.toThrow(`${callSite}: the installed ${name} is too old. Install ${name} 5 or later.`);
+  });
+
+  it('says why the package cannot be loaded', async () => {
+    const failure = new Error('Unexpected token');
+    await expect(use(failing(name, failure))).rejects.toThrow(
+      `${callSite}: ${name} could not be loaded: Unexpected token`,
+    );
+  });
+});
+
+describe('a package that is installed, but broken', () => {
+  const [callSite, name] = ['x()', '@scope/driver'];
+  const use = (library: OptionalPackage) => loadPackage(callSite, library, 'Install it.');
+
   it('shows which file is missing if the package lacks its entry file', async () => {
     const message = `Cannot find module '/app/node_modules/${name}/lib.js'`;
     const failure = Object.assign(new Error(message), { code: 'ERR_MODULE_NOT_FOUND' });
@@ -74,7 +94,6 @@ describe.each(uses)('%s with %s', (callSite, name, advice, use) => {
     ],
     ['a dependency is missing on Windows', notFoundIn(win32.join('C:/node_modules', name, 'lib.js')), 'Not found'],
     ['its addon fails', { code: 'ERR_DLOPEN_FAILED' }, 'libstdc++.so.6: version `GLIBCXX_3.4.32` not found'],
-    ['it throws', {}, 'Unexpected token'],
   ])('says why the package cannot be loaded if %s', async (_, properties, message) => {
     const failure = Object.assign(new Error(message), properties);
     await expect(use(failing(name, failure))).rejects.toMatchObject({
@@ -82,14 +101,6 @@ describe.each(uses)('%s with %s', (callSite, name, advice, use) => {
       message: `${callSite}: ${name} could not be loaded: ${message.split('\n')[0]}`,
       cause: failure,
     });
-  });
-
-  it('names the required version if the installed one is too old', async () => {
-    const minimum = { version: '5', exports: 'added' };
-    const library = { name, exports: 'old', minimum, load: async () => ({ names: { old: true } }) };
-    const failure = use(library);
-    await expect(failure).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
-    await expect(failure).rejects.toThrow(`${callSite}: the installed ${name} is too old. Install ${name} 5 or later.`);
   });
 
   it('names the missing export of a different package with the same name', async () => {

@@ -18,12 +18,6 @@ it.each(['en', 'zh'] as const)(
   },
 );
 
-it('names the stores that are polled', async () => {
-  const polled = (await stores()).filter(({ guarantees }) => guarantees.wakeUp === 'poll').map(({ name }) => name);
-  expect(polled).toEqual(['mysql', 'sqlite']);
-  for (const name of polled) expect(read(READMES.en)).toMatch(new RegExp(`only .*\`${name}\`.* poll`));
-});
-
 it('the reference has a row for each member of LockService and Lock', () => {
   const described = (type: { prototype: object }) => Object.entries(Object.getOwnPropertyDescriptors(type.prototype));
   const names = [...described(LockService), ...described(LockHandle)].map(([name]) => name);

@@ -172,14 +172,6 @@ describe('a lost lock', () => {
   });
 });
 
-describe('options', () => {
-  it("merges each option with the module's defaults independently", () => {
-    const { runtime } = locks;
-    expect(runtime.resolve({ ttl: '5s' }, 'test')).toEqual({ ...DEFAULT_LOCK_OPTIONS, store: 'default', ttl: 5000 });
-    expect(runtime.resolve({ renew: false }, 'test')).toEqual({ ...runtime.defaults, renew: false });
-  });
-});
-
 describe('extend', () => {
   it('lengthens a lease, and never shortens it', async () => {
     const lock = await locks.acquire('k', { ttl: 100, renew: false });

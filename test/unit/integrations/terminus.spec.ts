@@ -16,6 +16,6 @@ it('throws for a store that is down only with Terminus 10', async () => {
   // Terminus 11 exports both, and 12 only the service.
   expect(await failure({ HealthCheckError, HealthIndicatorService: class {} })).toBeUndefined();
   expect(await failure({ HealthIndicatorService: class {} })).toBeUndefined();
-  expect(await failureForTerminus10('locks', result, async () => ({}))).toBeUndefined();
+  expect(await failure({})).toBeUndefined();
   expect(await failureForTerminus10('locks', result)).toBeUndefined();
 });

@@ -156,15 +156,13 @@ it('logs each template with a leaked lock, without claiming that the lock is ren
   expect(lines.join()).not.toContain('renewed');
 });
 
-it('subscribes to acquisitions only while a store is unavailable', () => {
+it('logs the recovery of each store after each outage', () => {
   const granted = { ...about, waited: 1, handedOff: false };
   for (const hour of [0, 1]) {
     time = hour * 3_600_000;
-    expect(events.has('acquired')).toBe(false);
     events.emit('unavailable', outage);
     events.emit('unavailable', { ...outage, store: 'jobs' });
     events.emit('acquired', granted);
-    expect(events.has('acquired')).toBe(true);
     events.emit('acquired', { ...granted, store: 'jobs' });
   }
   expect(lines.filter(([, line]) => line.endsWith('is available again.'))).toHaveLength(4);

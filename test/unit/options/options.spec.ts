@@ -98,6 +98,7 @@ describe('module options', () => {
     [{ store, timeout: 1 }, /there is no option "timeout"/],
     [{ store, signal: AbortSignal.abort() }, /there is no option "signal"/],
     [{ store, ttl: 'soon' }, /LockModule: ttl is 'soon'/],
+    [{ store, abortOnDisconnect: 'yes' }, /LockModule: abortOnDisconnect is 'yes', but must be true or false/],
     [{ store, lazyConnect: 1 }, /lazyConnect is 1/],
     [{ store, handOff: { max: 5000 } }, /handOff.max is 5000/],
     [{ store, handOff: 5 }, /handOff is 5, but must be an object/],

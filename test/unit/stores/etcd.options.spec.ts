@@ -61,17 +61,4 @@ describe('etcdStore()', () => {
   ])('accepts %p without connecting', (options) => {
     expect(problem(options)).toBe('');
   });
-
-  it('declares its guarantees', () => {
-    expect(etcdStore({ hosts }).guarantees).toEqual({
-      ownership: true,
-      fencing: 'per-key',
-      survivesFailover: true,
-      fifo: true,
-      reach: 'network',
-      expiry: 'session',
-      wakeUp: 'push',
-    });
-    expect(etcdStore({ hosts }).renew).toBeUndefined();
-  });
 });

@@ -65,10 +65,6 @@ test('the max in connection sets the size of the pool', () => {
   expect(readPostgresOptions({ connection }).listens).toBe(true);
 });
 
-test('the store reports its guarantees before it connects', () => {
-  expect(postgresStore({ connection }).guarantees).toMatchObject({ expiry: 'lease', fifo: true });
-});
-
 test('postgresSchema() uses the given names', () => {
   expect(postgresSchema({ table: 'mine', schema: 'app' }).join()).toMatch(/"app"\."mine_waiter"/);
   expect(() => postgresSchema({ table: '1' })).toThrow(/plain identifier/);

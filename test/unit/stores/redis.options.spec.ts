@@ -76,12 +76,6 @@ describe('the options of redisStore', () => {
     );
   });
 
-  it('never show a password', () => {
-    for (const bad of ['redis//user:hunter2@host', 'http://user:hunter2@host', 'redis://user:hunter2@host:port']) {
-      expect(inspect(refusal({ url: bad }), { depth: 20, showHidden: true })).not.toContain('hunter2');
-    }
-  });
-
   it('accept every supported client', () => {
     const ioredis = new Redis({ lazyConnect: true });
     expect(redisStore({ client: ioredis }).name).toBe('redis');

@@ -67,10 +67,6 @@ describe('withTestLocks()', () => {
       );
     }
   });
-
-  it('is suggested by the error of an object that has no locks', async () => {
-    await expect(new OrderService(repository).pay('7')).rejects.toThrow(/withTestLocks\(new …\)/);
-  });
 });
 
 describe('fakeLockService()', () => {

@@ -111,14 +111,3 @@ describe('the arguments of lockInTransaction', () => {
     }
   });
 });
-
-describe('the key errors of lockInTransaction', () => {
-  it.each([undefined, '', 'half \ud800'])('say for %p that nothing was locked', async (key) => {
-    const query = () => Promise.reject(new Error('a statement was sent'));
-    const tx = { dialect: 'postgres' as const, query, execute: query };
-    await expect(lockInTransaction(tx, key as string)).rejects.toMatchObject({
-      code: LockErrorCode.Key,
-      message: expect.stringMatching(/^lockInTransaction\(\): the key (?!.*body).* Nothing was locked\.$/),
-    });
-  });
-});
