@@ -1,16 +1,16 @@
 // The module
-export { LOCK_MODULE_OPTIONS, LockModule, type LockModuleExtras, type LockOptionsFactory } from './lock.module.js';
-export type { LockModuleOptions } from './lock-module-options.js';
+export { LOCK_MODULE_OPTIONS, LockModule } from './lock.module.js';
+export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.js';
 export type { Clock, LockStore, StoreGuarantees } from './core/contract/index.js';
 export type { LockTelemetry } from './core/engine/lock-telemetry.js';
 
 // Decorators
 export {
   DistributedLock,
-  type ContendedCall,
   type DistributedLockOptions,
   type LockedMethodDecorator,
 } from './nest/decorators/distributed-lock.decorator.js';
+export type { ContendedCall } from './nest/decorators/locked-method.js';
 export { LockKey } from './nest/decorators/lock-key.decorator.js';
 export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 

@@ -1,9 +1,7 @@
 import { hostname } from 'node:os';
-import type { LoggerService } from '@nestjs/common';
 import type { Clock, LockStore } from './core/contract/index.js';
 import { requireSupport } from './core/engine/backend.js';
 import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
-import { LockEngine } from './core/engine/lock-engine.js';
 import type { LockTelemetry } from './core/engine/lock-telemetry.js';
 import {
   DEFAULT_LOCK_OPTIONS,
@@ -22,10 +20,7 @@ import {
   type RulesFor,
   type Values,
 } from './core/options/index.js';
-import { LockRuntime } from './core/runtime/lock-runtime.js';
-import type { LockModuleExtras } from './lock.module.js';
-import type { ContendedCall } from './nest/decorators/distributed-lock.decorator.js';
-import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
+import type { ContendedCall } from './nest/decorators/locked-method.js';
 import { show } from './utils/show.js';
 
 /** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
@@ -92,6 +87,23 @@ export interface LockModuleOptions extends Omit<
   readonly telemetry?: LockTelemetry;
 }
 
+/** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
+export interface LockModuleExtras {
+  /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
+  readonly isGlobal?: boolean;
+  /**
+   * Whether `LockInterceptor` wraps every handler. Handlers without a lock decorator then get `Retry-After` and
+   * the error format of their transport, and the services that they call can use `<ctx.…>` keys and
+   * `abortOnDisconnect`. This slows every request. Default `false`.
+   */
+  readonly interceptor?: boolean;
+}
+
+/** The interface of a class passed as `useClass` or `useExisting` to `LockModule.forRootAsync()`. */
+export interface LockOptionsFactory {
+  createLockOptions(): LockModuleOptions | Promise<LockModuleOptions>;
+}
+
 const SHAPE = {
   callSite: 'LockModule',
   example: '{ store: redisStore({ … }) } or { stores: { default: redisStore({ … }), jobs: … } }',
@@ -137,7 +149,7 @@ const RULES = {
 
 type Own = 'lazyConnect' | 'abortOnDisconnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
 
-interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
+export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
   /** The default lock options, including the name of the default store. */
   readonly defaults: ResolvedLockOptions & { readonly store: string };
@@ -214,23 +226,4 @@ function defaultStoreOf(stores: ReadonlyMap<string, LockStore>, given: string | 
     callSite,
     `none of the stores ${known} is the default. Set defaultStore, or name one of them "default"`,
   );
-}
-
-/** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
-export async function startRuntime(
-  options: ResolvedModuleOptions,
-  logger: LoggerService | false,
-): Promise<LockRuntime> {
-  const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
-  const engine = new LockEngine({ stores, label: instance, handOff, clock });
-  if (logger) logLockEvents(engine.events, logger);
-  publishLockEvents(engine.events);
-  try {
-    await telemetry?.attach(engine);
-  } catch (error) {
-    await engine.close(0);
-    throw error;
-  }
-  if (!lazyConnect) await engine.open();
-  return new LockRuntime(engine, defaults);
 }

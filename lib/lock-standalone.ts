@@ -1,7 +1,8 @@
 import { Logger, type LoggerService } from '@nestjs/common';
 import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
-import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
+import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
+import { startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 
 const CALL_SITE = 'createLockService()';

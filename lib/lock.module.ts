@@ -2,7 +2,8 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Pro
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { durationUnitWarnings, optionError, requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
-import { resolveModuleOptions, startRuntime, type LockModuleOptions } from './lock-module-options.js';
+import { resolveModuleOptions, type LockModuleExtras, type LockModuleOptions } from './lock-module-options.js';
+import { startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
@@ -10,30 +11,14 @@ import { LockExplorer } from './nest/discovery/lock-explorer.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
+import { forwardService, provideRef, requireSingletonOptions } from './nest/module-providers.js';
 import { otherCopies } from './nest/other-copies.js';
-import { forwardService, LockRuntimeRef, provideRef, requireSingletonOptions } from './nest/runtime-ref.js';
+import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { show } from './utils/show.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'LockService of LockModule.forRoot()';
-
-/** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
-export interface LockModuleExtras {
-  /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
-  readonly isGlobal?: boolean;
-  /**
-   * Whether {@link LockInterceptor} wraps every handler. Handlers without a lock decorator then get `Retry-After` and
-   * the error format of their transport, and the services that they call can use `<ctx.…>` keys and
-   * `abortOnDisconnect`. This slows every request. Default `false`.
-   */
-  readonly interceptor?: boolean;
-}
-
-/** The interface of a class passed as `useClass` or `useExisting` to `LockModule.forRootAsync()`. */
-export interface LockOptionsFactory {
-  createLockOptions(): LockModuleOptions | Promise<LockModuleOptions>;
-}
 
 const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName: 'Lock' })
   .setClassMethodName('forRoot')

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { types } from 'node:util';
 import { optionError } from '../core/options/index.js';
-import { bytesOf, describeNonData, typeOf } from '../core/options/plain-data.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
+import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 
 /** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
 const MAX_INLINE_LENGTH = 256;

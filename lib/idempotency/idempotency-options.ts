@@ -11,7 +11,7 @@ import {
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/options/plain-data.js';
+import { checkCodec, type ResultCodec } from '../core/result-codec.js';
 import { show } from '../utils/show.js';
 
 /** The outcome of a run, as passed to `storeIf`. */

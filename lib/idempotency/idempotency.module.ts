@@ -12,6 +12,7 @@ import { layersOf } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
+import { forwardService, provideRef, requireSingletonOptions } from '../nest/module-providers.js';
 import {
   isClsTransactional,
   isRouteHandler,
@@ -20,7 +21,6 @@ import {
   routeParameters,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
-import { forwardService, provideRef, requireSingletonOptions } from '../nest/runtime-ref.js';
 import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';

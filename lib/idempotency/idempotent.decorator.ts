@@ -10,7 +10,7 @@ import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.j
 import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
-import { methodInfo } from '../nest/decorators/lock-key.decorator.js';
+import { methodInfo } from '../nest/decorators/method-info.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/method-decorator.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';

@@ -4,7 +4,7 @@ export {
   IdempotencyMismatchError,
   IdempotencyNotReplayableError,
 } from '../core/errors/index.js';
-export type { ResultCodec } from '../core/options/plain-data.js';
+export type { ResultCodec } from '../core/result-codec.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
 export { IdempotentReplay } from './route-handler.js';
 export { IdempotencyModule } from './idempotency.module.js';

@@ -1,7 +1,5 @@
-import { Inject, type FactoryProvider, type InjectionToken, type Type } from '@nestjs/common';
-import { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { Inject, type Type } from '@nestjs/common';
 import { systemClock } from '../core/contract/index.js';
-import { LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
 import { CustomProviders } from './custom-providers.js';
@@ -94,19 +92,6 @@ export function runtimeSlot(module: string, example: string, testExample: string
   return { property, module, advice, customProviders: new CustomProviders(property) };
 }
 
-/** Returns the provider of a module's {@link RuntimeRef}. */
-export function provideRef<T>(token: new () => RuntimeRef<T>): FactoryProvider {
-  return {
-    provide: token,
-    inject: [ModulesContainer],
-    useFactory: (modules: ModulesContainer) => {
-      const ref = new token();
-      ref.slot.customProviders.add({ ref, token, modules });
-      return ref;
-    },
-  };
-}
-
 /**
  * Returns the reference of an object that Nest provides.
  *
@@ -133,60 +118,6 @@ export function injectedRef(self: unknown, slot: RuntimeSlot, callSite: string):
           "In a unit test, wrap it: withTestLocks(new …), from 'nestjs-distributed-lock/testing'"
       : `${module} is missing, and useMocker() has replaced it with a mock that cannot run the method. ${advice}`,
   );
-}
-
-/**
- * Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for
- * each request.
- */
-export function requireSingletonOptions(module: string, options: InjectionToken): FactoryProvider {
-  return {
-    provide: Symbol(`${module}:singleton-options`),
-    inject: [DiscoveryService],
-    useFactory: (discovery: DiscoveryService) => ({
-      // Nest knows the scope of a provider only after it has resolved all dependencies.
-      onModuleInit(): void {
-        const providers = discovery.getProviders().filter(({ token }) => token === options);
-        if (providers.every((provider) => provider.isDependencyTreeStatic())) return;
-        throw new LockOptionsError(
-          `${module}.forRootAsync(): the options depend on a request-scoped provider, so each request would open its own stores. ` +
-            "Inject only singletons. To separate tenants, put the tenant into the key, as in 'order:<this.tenant>:<orderId>'.",
-        );
-      },
-    }),
-  };
-}
-
-/**
- * Returns the provider for a module that is imported without `forRoot()`, as in a feature module. It passes on the
- * service of the configured module, which must be global.
- *
- * @param configured the token under which the configured module exports the service
- * @param ref the token of its {@link RuntimeRef}
- */
-export function forwardService(
-  module: string,
-  example: string,
-  { service, configured, ref }: Record<'service' | 'configured' | 'ref', InjectionToken>,
-): FactoryProvider {
-  return {
-    provide: service,
-    inject: [
-      { token: configured, optional: true },
-      { token: ref, optional: true },
-    ],
-    useFactory: (found: unknown, runtimeRef: RuntimeRef<unknown> | undefined) => {
-      if (!RuntimeRef.isReal(runtimeRef)) {
-        throw new LockOptionsError(
-          `${module} is imported without options. Import ${module}.forRoot(${example}) once, in the root module. With isGlobal: false, ` +
-            'import the module that this call returns wherever you need it.',
-        );
-      }
-      // Nest injects `undefined` for an optional dependency that failed to start. `started()` then rejects with that
-      // failure.
-      return found ?? runtimeRef?.started(module);
-    },
-  };
 }
 
 export class LockRuntimeRef extends RuntimeRef<LockRuntime> {

@@ -1,4 +1,4 @@
-export type { ResultCodec } from '../core/options/plain-data.js';
+export type { ResultCodec } from '../core/result-codec.js';
 export type { SqlAdapter, SqlClient, SqlDialect } from '../sql/libraries.js';
 export { lockInTransaction, type TransactionHold } from './lock-in-transaction.js';
 export { onceInTransaction, type OnceOptions, type OnceResult, type PlainData } from './once-in-transaction.js';

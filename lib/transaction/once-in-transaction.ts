@@ -16,7 +16,7 @@ import {
   requireOptions,
   type Duration,
 } from '../core/options/index.js';
-import { checkCodec, findNonData, fromData, toData, type ResultCodec } from '../core/options/plain-data.js';
+import { checkCodec, fromData, toData, type ResultCodec } from '../core/result-codec.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { saysTransactionEnded, serverError, sqliteSays } from '../sql/libraries.js';
@@ -26,8 +26,9 @@ import type { Row } from '../sql/tables/declaration.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
+import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
-import { lockInSession } from './lock-in-transaction.js';
+import { afterOthers, lockInSession } from './lock-in-transaction.js';
 import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { firstRow, TransactionLock } from './transaction-lock.js';
 import {
@@ -314,9 +315,10 @@ async function serverRecord(
   { key, table, retain }: RecordRequest,
 ): Promise<OnceRecord> {
   const lock = () => lockInSession(session, `once:${key}`, settings);
+  const inTurn = (send: () => Promise<unknown>) => afterOthers(session.connection, send);
   const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
-  const identity = await new TransactionLock(session, key, settings).one(sql.identify).catch(async (error: unknown) => {
+  const identity = await identify(new TransactionLock(session, key, settings), sql).catch(async (error: unknown) => {
     // Taking the lock explains what is wrong with a transaction, and a driver's error does not.
     if (!isLockError(error)) await lock();
     throw error;
@@ -326,15 +328,26 @@ async function serverRecord(
     table,
     async read() {
       await lock();
-      await reserve(
-        () => session.execute(sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain)),
-        key,
-      );
-      const row = firstRow(await session.query(sql.read(table, id)), CALL_SITE);
+      const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
+      await reserve(() => inTurn(() => session.execute(insert)), key);
+      const row = firstRow(await inTurn(() => session.query(sql.read(table, id))), CALL_SITE);
       return row && readColumn(row, 'result', key);
     },
-    write: (stored) => session.execute(sql.write(table, id, stored, retain)),
+    write: (stored) => inTurn(() => session.execute(sql.write(table, id, stored, retain))),
   };
+}
+
+/** The unfinished {@link identify} of each connection. */
+const identifying = new WeakMap<object, Promise<Row>>();
+
+/** Identifies the transaction. Concurrent calls share one query, so that none continues after another has timed out. */
+function identify(lock: TransactionLock, sql: RecordStatements): Promise<Row> {
+  const { connection } = lock.session;
+  const identity =
+    identifying.get(connection) ??
+    afterOthers(connection, () => lock.one(sql.identify)).finally(() => identifying.delete(connection));
+  identifying.set(connection, identity);
+  return identity;
 }
 
 /**

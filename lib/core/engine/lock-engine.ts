@@ -22,6 +22,7 @@ import {
 } from '../errors/index.js';
 import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
+import { Caller } from './caller.js';
 import { Claims } from './claims.js';
 import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine-context.js';
@@ -32,7 +33,7 @@ import type { Hold } from './hold.js';
 import { KeyQueue } from './key-queue.js';
 import { Lease } from './lease.js';
 import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock-events.js';
-import { Caller, limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
+import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
 import { LockHandle, type Lock, type LockBody } from './lock.js';
 import { ownerToken } from './owner-token.js';

@@ -1,7 +1,6 @@
 import { show } from '../../utils/show.js';
 import type { StoreGuarantees } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
-import type { LockRequest } from './lock-request.js';
 
 /** The fields that identify the lock of an event. */
 export interface LockEventSubject {
@@ -81,7 +80,10 @@ export interface LockEvents {
 }
 
 /** Returns the fields that identify a request's lock in an event. */
-export function about({ name }: { readonly name: string }, { key, template }: LockRequest): LockEventSubject {
+export function about(
+  { name }: { readonly name: string },
+  { key, template }: { readonly key: string; readonly template?: string | undefined },
+): LockEventSubject {
   return { key, store: name, template };
 }
 

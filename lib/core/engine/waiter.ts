@@ -3,11 +3,12 @@ import type { Queued } from '../../utils/fifo.js';
 import type { Timer } from '../contract/index.js';
 import { LockContendedError, LockReentrancyError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
+import type { Caller } from './caller.js';
 import type { EngineContext } from './engine-context.js';
 import type { Activity } from './grace-period.js';
 import type { Hold } from './hold.js';
 import { about } from './lock-events.js';
-import { limitOf, type Caller, type LockRequest } from './lock-request.js';
+import { limitOf, type LockRequest } from './lock-request.js';
 import type { WaitTrace } from './lock-telemetry.js';
 
 /**

@@ -1,4 +1,4 @@
-import { Logger, type ExecutionContext } from '@nestjs/common';
+import { Logger } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { keyResolver, literalKeyWarnings, readsRequest, type KeySource } from '../../core/keys/index.js';
@@ -8,7 +8,6 @@ import {
   lockRulesExcept,
   readOptions,
   rules,
-  type ContendedInfo,
   type LockOptions,
   type RulesFor,
 } from '../../core/options/index.js';
@@ -17,19 +16,9 @@ import { bindInterceptor, requireRequest } from '../interceptors/interceptor-bin
 import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
 import { injectService } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
-import { methodInfo } from './lock-key.decorator.js';
-import { lockedAsyncIterable, lockedObservable, lockedPromise } from './locked-method.js';
+import { lockedAsyncIterable, lockedObservable, lockedPromise, type ContendedCall } from './locked-method.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from '../method-decorator.js';
-
-/** The first argument of a decorated method's `onContended` function. */
-export interface ContendedCall extends ContendedInfo {
-  /**
-   * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
-   * itself is locked, or the application binds the interceptor. The handler of a gateway or a microservice gets the
-   * interceptor for this purpose only if the function itself mentions `context`.
-   */
-  readonly context: ExecutionContext | undefined;
-}
+import { methodInfo } from './method-info.js';
 
 /** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
 export interface DistributedLockOptions<

@@ -1,5 +1,4 @@
 import { LockOptionsError } from '../../core/errors/index.js';
-import type { MethodInfo } from '../../core/keys/index.js';
 import { show } from '../../utils/show.js';
 
 const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
@@ -28,18 +27,7 @@ export function LockKey(name: string): ParameterDecorator {
 }
 
 /** Returns the positions of the parameters named with `@LockKey`. */
-function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
+export function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
   const named = Reflect.getOwnMetadata(NAMED, target, method) as ReadonlyMap<string, number> | undefined;
   return named ?? new Map<string, number>();
-}
-
-/** Collects what is known about the parameters of a decorated method. */
-export function methodInfo(
-  target: object,
-  name: string | symbol,
-  method: MethodInfo['method'],
-  callSite: string,
-): MethodInfo {
-  const types = Reflect.getOwnMetadata('design:paramtypes', target, name) as readonly unknown[] | undefined;
-  return { method, named: namedParameters(target, name), arity: types?.length, callSite };
 }

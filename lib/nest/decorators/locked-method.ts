@@ -12,8 +12,17 @@ import { LockScope } from '../interceptors/lock-scope.js';
 import { isEndless } from '../lock-metadata.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
-import type { ContendedCall } from './distributed-lock.decorator.js';
 import { streamShapeOf, type Method } from '../method-decorator.js';
+
+/** The first argument of a decorated method's `onContended` function. */
+export interface ContendedCall extends ContendedInfo {
+  /**
+   * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
+   * itself is locked, or the application binds the interceptor. The handler of a gateway or a microservice gets the
+   * interceptor for this purpose only if the function itself mentions `context`.
+   */
+  readonly context: ExecutionContext | undefined;
+}
 
 /** One use of `@DistributedLock` on a method. */
 interface LockedMethod {

@@ -1,0 +1,35 @@
+import { AsyncResource } from 'node:async_hooks';
+import type { EngineContext } from './engine-context.js';
+import type { LockEventName, LockEvents } from './lock-events.js';
+
+/** The state of one call that spans all of its keys. Must be created in the async context of that call. */
+export class Caller {
+  /** The start of the call, from which `wait` counts. */
+  readonly since: number;
+  /** The time that the call spent waiting behind other holders for the keys that it has acquired so far, in ms. */
+  contendedFor = 0;
+  /** The most recent key for which the call had to wait. */
+  contendedKey: string | undefined;
+  acquiredKeys = 0;
+  readonly #asyncContext = new AsyncResource('DistributedLock');
+
+  constructor(private readonly context: EngineContext) {
+    this.since = context.clock.now();
+  }
+
+  /** The time since the start of the call, in ms. */
+  get waited(): number {
+    return this.context.clock.now() - this.since;
+  }
+
+  /** Runs `callback` in the caller's async context. The engine itself may be running in that of another request. */
+  run(callback: () => void): void {
+    this.#asyncContext.runInAsyncScope(callback);
+  }
+
+  /** Emits an event in the caller's async context. The payload is only built if there is a listener. */
+  emit<E extends LockEventName>(name: E, payload: () => LockEvents[E]): void {
+    const { events } = this.context;
+    if (events.has(name)) this.run(() => events.emit(name, payload()));
+  }
+}

@@ -1,0 +1,24 @@
+import type { LoggerService } from '@nestjs/common';
+import { LockEngine } from './core/engine/lock-engine.js';
+import { LockRuntime } from './core/runtime/lock-runtime.js';
+import type { ResolvedModuleOptions } from './lock-module-options.js';
+import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
+
+/** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
+export async function startRuntime(
+  options: ResolvedModuleOptions,
+  logger: LoggerService | false,
+): Promise<LockRuntime> {
+  const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
+  const engine = new LockEngine({ stores, label: instance, handOff, clock });
+  if (logger) logLockEvents(engine.events, logger);
+  publishLockEvents(engine.events);
+  try {
+    await telemetry?.attach(engine);
+  } catch (error) {
+    await engine.close(0);
+    throw error;
+  }
+  if (!lazyConnect) await engine.open();
+  return new LockRuntime(engine, defaults);
+}
