@@ -79,8 +79,11 @@ export function lockInSession(
   return afterOthers(session.connection, () => acquire(lock, dialect));
 }
 
-/** Serializes the calls on one connection. Savepoints nest, so concurrent calls could roll back each other's locks. */
-function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> {
+/**
+ * Serializes the work on one connection. Savepoints nest, so one call could roll back the locks and writes of another,
+ * and pg deprecates a query on a busy client.
+ */
+export function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> {
   const before = calls.get(connection);
   const call = before ? before.then(work) : work();
   const settled = call.catch(() => undefined);

@@ -3,7 +3,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
-import { lockInTransaction, LockTransactionError } from '../../../lib/transaction/index.js';
+import { lockInTransaction, LockTransactionError, onceInTransaction } from '../../../lib/transaction/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
@@ -48,6 +48,27 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all(clients.map((client) => client.end().catch(() => undefined)));
   await server?.stop();
+});
+
+it('sends the statements of concurrent calls one at a time, because pg deprecates a query on a busy client', async () => {
+  const client = await connect();
+  for (const statement of postgresSchema({ feature: 'once' })) await client.query(statement);
+  const tx = await begin(client);
+  const query = tx.query.bind(tx) as (config: unknown) => Promise<unknown>;
+  const overlapping: unknown[] = [];
+  let inFlight = 0;
+  tx.query = ((config: unknown) => {
+    if (inFlight > 0) overlapping.push(config);
+    inFlight += 1;
+    return query(config).finally(() => (inFlight -= 1));
+  }) as never;
+
+  const lockSeveral = async () => {
+    for (let count = 0; count < 5; count += 1) await lockInTransaction(tx, randomUUID());
+  };
+  await Promise.all([lockSeveral(), ...[1, 2, 3].map((result) => onceInTransaction(tx, randomUUID(), () => result))]);
+  await tx.query('COMMIT');
+  expect(overlapping).toEqual([]);
 });
 
 describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s', (mode) => {
