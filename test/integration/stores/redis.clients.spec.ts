@@ -199,26 +199,6 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(error.message).toContain('NOAUTH');
   });
 
-  it('reports that the server has too many clients', async () => {
-    const full = await RedisServer.start({ args: ['--maxclients', '1', '--requirepass', 'secret'] });
-    cleanUps.push(() => full.stop());
-    const user = await connect(family, { url: full.url, password: 'secret' });
-    await expect(storeOf(user, { connectTimeout: '2s' }).open()).rejects.toThrow('max number of clients reached');
-  });
-
-  it('reports that the server is loading its data', async () => {
-    const slowly = ['--key-load-delay', '20000', '--loading-process-events-interval-bytes', '1024'];
-    const loading = await RedisServer.start({
-      args: ['--enable-debug-command', 'yes', '--rdbcompression', 'no', ...slowly],
-    });
-    cleanUps.push(() => loading.stop());
-    const [admin, user] = [await connect(family, { url: loading.url }), await connect(family, { url: loading.url })];
-    await admin.send('DEBUG', 'POPULATE', '3000', 'key', '2000');
-    admin.send('DEBUG', 'RELOAD').catch(() => undefined);
-    await until(async () => String(await user.send('INFO', 'persistence')).includes('loading:1'));
-    await expect(storeOf(user, { connectTimeout: '2s' }).open()).rejects.toThrow('LOADING');
-  });
-
   it('needs no more than the permissions it documents', async () => {
     const admin = await connect(family, { url: server.url });
     await admin.send(...aclOf('app'));

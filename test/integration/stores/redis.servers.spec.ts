@@ -1,6 +1,7 @@
 import { once } from 'node:events';
-import { createServer, type AddressInfo, type Socket } from 'node:net';
+import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { createClient } from 'redis';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
@@ -208,17 +209,20 @@ describe('an unsupported server', () => {
     return `redis://127.0.0.1:${(listener.address() as AddressInfo).port}`;
   }
 
-  it.each(STORES)('is refused by %s if it behaves like twemproxy', async (_, create) => {
-    // twemproxy 0.5.0 replies to PING, and closes the connection at HELLO, CLIENT, INFO and SUBSCRIBE.
-    const url = await listen((client) =>
+  // With node-redis, because the handshake of ioredis already fails at its own INFO.
+  it.each<(typeof STORES)[number]>([
+    ['redisStore', (url) => redisStore({ client: createClient({ url }), ...PATIENT })],
+    ['redisRecords', (url) => redisRecords({ client: createClient({ url }), ...PATIENT })],
+    ['redlockStore', (url) => redlockStore({ clients: [createClient({ url })], ...PATIENT_NODES })],
+  ])('is refused by %s if it runs scripts but disconnects at INFO, as twemproxy does', async (_, create) => {
+    const url = await listen((client) => {
+      const upstream = connect(server.port, '127.0.0.1').on('error', () => client.destroy());
+      upstream.pipe(client).on('close', () => upstream.destroy());
       client.on('data', (data) =>
-        /^\*1\r\n\$4\r\nPING/i.test(String(data)) ? client.write('+PONG\r\n') : client.destroy(),
-      ),
-    );
-    await expect(opened(create(url))).rejects.toMatchObject({
-      retryable: false,
-      message: expect.stringMatching(/twemproxy.*Connect to the Redis server directly/),
+        /\n(INFO|SUBSCRIBE)\r/i.test(String(data)) ? client.destroy() : upstream.write(data),
+      );
     });
+    await expect(opened(create(url))).rejects.toThrow('did not reply to INFO');
   });
 
   it.each(STORES)('is refused by %s if it is a replica', async (_, create) => {

@@ -1,23 +1,9 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { attempt } from '../../../utils/attempt.js';
-import {
-  IoredisCommands,
-  IoredisConnection,
-  IoredisSubscriber,
-  OWN_CONNECTION_OPTIONS,
-  withFailureReason,
-  type Address,
-} from './ioredis-driver.js';
+import { IoredisCommands, IoredisConnection, IoredisSubscriber, OWN_CONNECTION_OPTIONS } from './ioredis-driver.js';
 import { followCredentials, masterAddress, refreshSlotMap, requireSlotMap } from './ioredis-internals.js';
 import { slotOf, type IoredisClient, type IoredisCluster } from './redis-client.js';
-import {
-  reconnectDelay,
-  type ConnectionListener,
-  type Receive,
-  type RedisDriver,
-  type RedisNode,
-  type Subscriber,
-} from './redis-driver.js';
+import { reconnectDelay, type Receive, type RedisDriver, type RedisNode, type Subscriber } from './redis-driver.js';
 
 interface Credentials {
   readonly username?: string | null;
@@ -28,9 +14,8 @@ interface Credentials {
 export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
   readonly clustered = true;
   readonly ordered = false;
+  /** The first node that the client has tried, which names the cluster in messages. */
   #first = '';
-  /** The node of the latest connection attempt. */
-  #lastTriedNode: Address | undefined;
 
   constructor(template: IoredisCluster) {
     const currentOptions = () => (template.options as { redisOptions?: Credentials }).redisOptions;
@@ -47,7 +32,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
     this.client.on('+node', (added) => {
       const node = added as IoredisClient;
       const { username, password } = node.options as Credentials;
-      this.#lastTriedNode = node.options;
+      this.#first ||= addressOf(node);
       // Credentials in the address of a start-up node take precedence.
       if (password === redisOptions.password && (username ?? undefined) === redisOptions.username)
         followCredentials(node, currentOptions);
@@ -55,12 +40,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   get address(): string {
-    this.#first ||= addressOf(this.client.nodes('master')[0]);
     return this.#first ? `${this.#first} and its cluster` : 'a cluster';
-  }
-
-  override listen(listener: ConnectionListener): () => void {
-    return super.listen(withFailureReason(listener, () => this.#lastTriedNode));
   }
 
   node(key: string): Promise<RedisNode> {

@@ -1,23 +1,15 @@
-import { once } from 'node:events';
-import { connect } from 'node:net';
-import { systemClock } from '../../../core/contract/index.js';
-import { codeOf } from '../../../core/errors/index.js';
 import { followCredentials } from './ioredis-internals.js';
 import type { IoredisClient, Subscribable } from './redis-client.js';
 import {
   listenTo,
   reconnectDelay,
   type ConnectionListener,
-  type Endpoint,
   type Receive,
   type RedisDriver,
   type RedisNode,
   type Subscriber,
 } from './redis-driver.js';
-import { isVague } from './redis-errors.js';
 
-// A reachable server accepts a connection well within this time.
-const PROBE_TIMEOUT_MS = 200;
 // Each new client asks the sentinels in order, and by default waits without limit for one that does not reply.
 const SENTINEL_TIMEOUT_MS = 1_500;
 
@@ -49,18 +41,13 @@ const SUBSCRIBER_OPTIONS = {
   maxRetriesPerRequest: null,
 } as const;
 
-export interface Address {
-  readonly host?: string;
-  readonly port?: number;
-}
-
 interface IoredisOptions {
   readonly host?: string;
   readonly port?: number;
   readonly path?: string;
   readonly tls?: unknown;
   readonly name?: string;
-  readonly sentinels?: readonly Address[];
+  readonly sentinels?: readonly unknown[];
   readonly sentinelCommandTimeout?: number;
   readonly keyPrefix?: string;
 }
@@ -148,25 +135,6 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
   }
 
-  get endpoint(): Endpoint | undefined {
-    const { host = 'localhost', port = 6379, path, sentinels, tls } = this.client.options as IoredisOptions;
-    if (sentinels || tls) return undefined;
-    return path ? { path } : { host, port };
-  }
-
-  override listen(listener: ConnectionListener): () => void {
-    const { sentinels } = this.client.options as IoredisOptions;
-    const unlisten = super.listen(
-      sentinels ? withFailureReason(listener, () => sentinels[0]) : withRefusal(listener, this.endpoint),
-    );
-    const onConnect = () => systemClock.after(PROBE_TIMEOUT_MS, () => void this.#reportLoading(listener));
-    this.client.on('connect', onConnect);
-    return () => {
-      this.client.off('connect', onConnect);
-      unlisten();
-    };
-  }
-
   node(): Promise<RedisNode> {
     return Promise.resolve(this);
   }
@@ -177,13 +145,6 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 
   subscriber(receive: Receive): Subscriber {
     return new IoredisSubscriber(this.client, receive, reconnectDelay);
-  }
-
-  /** The ready check of ioredis waits for a server that is loading its data, and emits no error meanwhile. */
-  async #reportLoading({ failed }: ConnectionListener): Promise<void> {
-    if (this.status !== 'connect') return;
-    const info = await this.command('info', 'persistence').catch(() => '');
-    if (/^loading:1/m.test(String(info))) failed(new Error('LOADING the server is loading its data'));
   }
 }
 
@@ -214,49 +175,4 @@ function duplicate(client: IoredisClient, override?: object): IoredisClient {
     ...override,
   };
   return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
-}
-
-/**
- * Adds the reason to connection errors. With several nodes, ioredis does not say why none was reachable, so this probes
- * `address` to find out.
- */
-export function withFailureReason(
-  listener: ConnectionListener,
-  address: () => Address | undefined,
-): ConnectionListener {
-  const failed = (error: unknown): void => void diagnoseFailure(error, address()).then(listener.failed);
-  return { ...listener, failed };
-}
-
-async function diagnoseFailure(error: unknown, address: Address | undefined): Promise<unknown> {
-  if (!isVague(error) || address?.port === undefined) return error;
-  const socket = connect({ host: address.host ?? '127.0.0.1', port: address.port });
-  try {
-    await once(socket, 'connect', { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
-    return error;
-  } catch (reason) {
-    const { code, message } = reason as NodeJS.ErrnoException;
-    if (code === undefined || code === 'ABORT_ERR') return error;
-    return Object.assign(new Error(`no node can be reached: ${message}`), { code });
-  } finally {
-    socket.destroy();
-  }
-}
-
-/**
- * Also reports the reply with which a server refuses new connections, as at `maxclients`. If the server is near, the
- * handshake of ioredis fails with EPIPE before it reads that reply, so this reads it on a socket that sends nothing.
- */
-function withRefusal(listener: ConnectionListener, endpoint: Endpoint | undefined): ConnectionListener {
-  const failed = (error: unknown): void => {
-    listener.failed(error);
-    if (!endpoint || codeOf(error) !== 'EPIPE') return;
-    connect({ ...endpoint, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) })
-      .on('error', () => undefined)
-      .once('data', (reply) => {
-        const reason = /^-(.+)/.exec(reply.toString())?.[1];
-        if (reason) listener.failed(new Error(reason));
-      });
-  };
-  return { ...listener, failed };
 }

@@ -4,7 +4,6 @@ import {
   listenTo,
   reconnectDelay,
   type ConnectionListener,
-  type Endpoint,
   type Receive,
   type RedisDriver,
   type RedisNode,
@@ -75,12 +74,6 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   get address(): string {
     const { host, port, path, tls } = this.#options.socket ?? {};
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
-  }
-
-  get endpoint(): Endpoint | undefined {
-    const { host = 'localhost', port = 6379, path, tls } = this.#options.socket ?? {};
-    if (tls) return undefined;
-    return path ? { path } : { host, port };
   }
 
   get keyPrefix(): string | undefined {

@@ -3,7 +3,6 @@ import { within } from '../../common/deadline.js';
 import {
   reconnectDelay,
   type ConnectionListener,
-  type Endpoint,
   type Receive,
   type RedisDriver,
   type RedisNode,
@@ -71,10 +70,6 @@ export class RecoveringDriver implements RedisDriver {
 
   get address(): string {
     return this.#current.address;
-  }
-
-  get endpoint(): Endpoint | undefined {
-    return this.#current.endpoint;
   }
 
   get keyPrefix(): string | undefined {

@@ -5,7 +5,8 @@ import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
 import { isMoved, isNoScript, isReadOnly, isTimeout, toLockError } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
-import { drainOutbox, listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
+import { listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
+import { drainOutbox } from './common-scripts.js';
 
 export interface TimedReply<T = unknown> {
   /** A time at which the request had not been sent yet, on the monotonic clock. */
@@ -103,12 +104,6 @@ export class RedisConnection {
   async ready(key: string | undefined, { signal, timeout = this.timeout }: CallOptions = {}): Promise<void> {
     if (this.#closed) throw this.#closed;
     await this.readiness.wait({ key, timeout, signal });
-  }
-
-  /** Runs commands other than scripts on the node that serves `key`. */
-  async onNode<T>(key: string, commands: (node: RedisNode) => Promise<T>): Promise<T> {
-    await this.ready(key);
-    return this.request(async () => commands(await this.driver.node(key)), key);
   }
 
   /** Applies a timeout to commands that are sent directly to the node that serves `key`. */

@@ -9,7 +9,7 @@ export interface ConnectionListener {
 }
 
 /** The state and lifecycle of a client's connection. */
-export interface Connection {
+interface Connection {
   /** Whether a command would be sent now instead of being queued in the client. */
   readonly ready: boolean;
   /** Connects, unless the client is connected or connecting. The listeners receive the outcome. */
@@ -19,9 +19,6 @@ export interface Connection {
   /** Closes the connection immediately. */
   destroy(): void;
 }
-
-/** The address of a server that is reached without TLS. */
-export type Endpoint = { readonly host: string; readonly port: number } | { readonly path: string };
 
 export type Receive = (channel: string, message: string) => void;
 
@@ -55,8 +52,6 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly ordered: boolean;
   /** The server's address, for messages. It never contains credentials. */
   readonly address: string;
-  /** The server's socket address, if there is only one server and no TLS. */
-  readonly endpoint?: Endpoint | undefined;
   /** The library's name for the connection state, for messages. */
   readonly status: string;
 

@@ -173,7 +173,7 @@ export class Readiness {
   /** A hint for a server that accepts connections but never replies, which causes no error in the client. */
   get #silenceHint(): string {
     return this.driver.address.endsWith('(TLS)')
-      ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://)'
-      : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port';
+      ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://), or the server is loading its data'
+      : 'waited for the first reply. If the port accepts connections, it may require TLS (try rediss://), or may not be a Redis port, or the server is loading its data';
   }
 }

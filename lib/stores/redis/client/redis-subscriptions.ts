@@ -4,7 +4,7 @@ import { within } from '../../common/deadline.js';
 import type { RedisConnection } from './redis-connection.js';
 import { reconnectDelay, type Subscriber } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';
-import { publishScript } from './redis-script.js';
+import { publishScript } from './common-scripts.js';
 
 /** The message that a process publishes to itself to test its subscription. */
 const ECHO = '';
@@ -27,7 +27,7 @@ interface SubscriptionSettings {
   readonly warn: (warning: string) => void;
 }
 
-export interface ChannelListener {
+interface ChannelListener {
   readonly onMessage: (message: string) => void;
   /** Called each time the subscription takes effect. Earlier messages may have been lost. */
   readonly onSubscribed?: () => void;

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { connect } from 'node:net';
 import { systemClock } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
@@ -7,7 +6,7 @@ import { within } from '../../common/deadline.js';
 import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';
-import type { Endpoint, RedisDriver } from './redis-driver.js';
+import type { RedisDriver } from './redis-driver.js';
 import { isPermanent, sanitized } from './redis-errors.js';
 import { flagOf, script } from './redis-script.js';
 
@@ -15,7 +14,6 @@ import { flagOf, script } from './redis-script.js';
 export const PROBE_TTL_MS = 5_000;
 /** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
 const SAMPLED_KEYS = 64;
-const PROXY_CHECK_TIMEOUT_MS = 500;
 const CLIENT_POLL_MS = 50;
 
 /**
@@ -34,32 +32,6 @@ return 1`,
 
 /** Returns whether a probe key exists. It uses PEXPIRE, which the ACL of every store permits. */
 const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], ${PROBE_TTL_MS})`);
-
-/**
- * Waits for the first connection, and then runs a store's start-up checks. Fails with the reason if the server is
- * twemproxy. It closes the connection at each command that it does not know, which a client cannot tell from an outage.
- */
-export function connectAndCheck<T>(
-  { driver, readiness }: RedisConnection,
-  { timeout, onRetry }: { readonly timeout: number; readonly onRetry: (cause: unknown) => void },
-  check: () => Promise<T>,
-): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const checkForProxy = (): Promise<void> => refuseTwemproxy(driver).catch(reject);
-    let firstCheck: Promise<void> | undefined;
-    const report = (cause: unknown): void => {
-      firstCheck ??= checkForProxy();
-      onRetry(cause);
-    };
-    readiness
-      .wait({ timeout, onRetry: report })
-      .then(check)
-      .then(resolve, async (error: unknown) => {
-        if (!isPermanent(error)) await checkForProxy();
-        reject(error);
-      });
-  });
-}
 
 /**
  * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks
@@ -159,39 +131,26 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
 }
 
 /**
- * twemproxy sends a script to the server of its first key, even if other keys belong to other servers.
+ * Returns a section of INFO from the node that serves `key`, or an empty string if the server refuses the command.
  *
- * @throws LockStoreError if the server behaves like it
+ * A missing reply must fail the start-up. twemproxy closes the connection at INFO, and would grant a key twice, because
+ * it sends a whole batch to the server of its first key.
+ *
+ * @throws LockStoreError if there is no reply
  */
-export async function refuseTwemproxy({ address, endpoint }: RedisDriver): Promise<void> {
-  if (!endpoint || !(await closesOnInfo(endpoint))) return;
-  throw new LockStoreError(
-    `redis at ${address} replies to PING but closes the connection at INFO, as twemproxy (nutcracker) does. ` +
-      'That proxy can send a script to a server that does not have its keys. Connect to the Redis server directly.',
-    { retryable: false },
-  );
-}
-
-/** Needs no credentials: Redis replies to both commands, if only with NOAUTH. */
-function closesOnInfo(endpoint: Endpoint): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(endpoint).unref();
-    let hasSentInfo = false;
-    const end = (result: boolean): void => {
-      resolve(result);
-      socket.destroy();
-    };
-    socket.setTimeout(PROXY_CHECK_TIMEOUT_MS, () => end(false));
-    socket.on('error', () => undefined);
-    socket.on('close', () => end(hasSentInfo));
-    socket.on('data', (reply) => {
-      if (hasSentInfo || !/^(\+PONG|-NOAUTH)/.test(reply.toString())) {
-        end(false);
-        return;
-      }
-      hasSentInfo = true;
-      socket.write('*1\r\n$4\r\nINFO\r\n');
-    });
-    socket.write('*1\r\n$4\r\nPING\r\n');
-  });
+export async function readInfo(
+  connection: RedisConnection,
+  key: string,
+  section: string,
+  timeout?: number,
+): Promise<string> {
+  const { driver, address } = connection;
+  const unlessRefused = (error: unknown) => (driver.ready ? '' : Promise.reject(error));
+  const send = async () => (await driver.node(key)).command('INFO', section).catch(unlessRefused);
+  try {
+    await connection.ready(key, { timeout });
+    return String(await connection.request(send, key, timeout));
+  } catch (cause) {
+    throw new LockStoreError(`redis at ${address} did not reply to INFO`, { cause });
+  }
 }

@@ -32,10 +32,10 @@ export interface QuorumGrant {
   quorums?: readonly QuorumCall<VoteReply>[] | undefined;
 }
 
-export type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
+type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
 
 /** A lease that is being renewed. */
-export interface VoteRenewal extends VoteCall {
+interface VoteRenewal extends VoteCall {
   /** The round of its votes. */
   readonly round: number;
 }

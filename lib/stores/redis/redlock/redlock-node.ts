@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock, type Timer, type TransferRequest } from '../../../core/contract/index.js';
+import { systemClock, type TransferRequest } from '../../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
@@ -8,16 +8,10 @@ import type { RedisClient } from '../client/redis-client.js';
 import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
-import { clusteredArgument, renewScript, wholeMs, type RedisScript } from '../client/redis-script.js';
+import { wholeMs, type RedisScript } from '../client/redis-script.js';
+import { clusteredArgument, renewScript } from '../client/common-scripts.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import {
-  connectAndCheck,
-  detectHashSlots,
-  PROBE_TTL_MS,
-  refuseTwemproxy,
-  requireSameDatabase,
-  slotsScript,
-} from '../client/server-checks.js';
+import { detectHashSlots, PROBE_TTL_MS, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
 import type { RedlockKeys } from './redlock-keys.js';
 import { CALL_SITE } from './redlock-options.js';
 import {
@@ -32,13 +26,10 @@ import {
   type VoteReply,
   type WithdrawReply,
 } from './redlock-scripts.js';
+import { PendingWithdrawals } from './redlock-withdrawals.js';
 
 const MIN_CHECK_INTERVAL_MS = 500;
 const MIN_ECHO_TIMEOUT_MS = 500;
-/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
-const MAX_PENDING_WITHDRAWALS = 10_000;
-const WITHDRAWAL_BATCH_SIZE = 100;
-const WITHDRAWAL_RETRY_DELAY_MS = 250;
 
 export interface VoteCall extends LeaseRequest {
   readonly label: string;
@@ -59,13 +50,6 @@ interface NodeSettings {
 interface RunOptions extends CallOptions {
   /** Whether the request is part of the start-up check. */
   readonly probing?: boolean;
-}
-
-/** A vote that a node may have granted, and that must be deleted from it. */
-interface Withdrawal {
-  readonly key: string;
-  readonly owner: string;
-  readonly round: number;
 }
 
 /** The reason why a request to one node has no usable reply. */
@@ -127,9 +111,8 @@ export class RedlockNode {
   /** Connects, and runs the start-up check that the node must pass before it votes. */
   async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
     const deadline = systemClock.now() + timeout;
-    await connectAndCheck(this.#connection, { timeout, onRetry }, () =>
-      this.#check(Math.max(1, deadline - systemClock.now())),
-    );
+    await this.#connection.readiness.wait({ timeout, onRetry });
+    await this.#check(Math.max(1, deadline - systemClock.now()));
   }
 
   /**
@@ -236,7 +219,8 @@ export class RedlockNode {
     await this.#withdraw(key, owner, 0, probing);
     await this.subscriptions.open(keys.channel(key), { onMessage: () => undefined });
     this.subscriptions.unsubscribe(keys.channel(key));
-    if (!this.subscriptions.isLive) await refuseTwemproxy(this.driver);
+    // A server without pub/sub may be twemproxy, on which this throws.
+    if (!this.subscriptions.isLive) await readInfo(this.#connection, keys.lock(key), 'server', timeout);
   }
 
   /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
@@ -283,64 +267,5 @@ export class RedlockNode {
 
   #error(problem: string): LockStoreError {
     return new LockStoreError(`redis at ${this.address} ${problem}`);
-  }
-}
-
-/** Retries the withdrawals that one node has not confirmed, until it confirms them. */
-export class PendingWithdrawals {
-  readonly #pending = new Map<string, Withdrawal>();
-  #isFlushing = false;
-  #retry: Timer | undefined;
-  #isClosed = false;
-
-  constructor(private readonly withdraw: (withdrawal: Withdrawal) => Promise<unknown>) {}
-
-  get size(): number {
-    return this.#pending.size;
-  }
-
-  enqueue(withdrawal: Withdrawal): void {
-    if (this.#isClosed) return;
-    this.#pending.delete(withdrawal.owner);
-    this.#pending.set(withdrawal.owner, withdrawal);
-    const [oldest] = this.#pending.keys();
-    if (this.#pending.size > MAX_PENDING_WITHDRAWALS && oldest !== undefined) this.#pending.delete(oldest);
-    this.#retryLater();
-  }
-
-  /** Sends all pending withdrawals in batches, and schedules a retry if one fails. */
-  async flush(): Promise<void> {
-    if (this.#isFlushing) return;
-    this.#isFlushing = true;
-    try {
-      while (this.#pending.size > 0) {
-        const oldest = [...this.#pending.values()].slice(0, WITHDRAWAL_BATCH_SIZE);
-        await Promise.all(oldest.map((each) => this.#send(each)));
-      }
-    } catch {
-      this.#retryLater();
-    } finally {
-      this.#isFlushing = false;
-    }
-  }
-
-  close(): void {
-    this.#isClosed = true;
-    this.#retry?.cancel();
-    this.#pending.clear();
-  }
-
-  async #send(withdrawal: Withdrawal): Promise<void> {
-    await this.withdraw(withdrawal);
-    // A newer withdrawal of the same owner may have been enqueued meanwhile, and must stay.
-    if (this.#pending.get(withdrawal.owner) === withdrawal) this.#pending.delete(withdrawal.owner);
-  }
-
-  #retryLater(): void {
-    if (this.#isClosed) return;
-    this.#retry ??= systemClock.after(WITHDRAWAL_RETRY_DELAY_MS, () => {
-      this.#retry = undefined;
-      void this.flush();
-    });
   }
 }

@@ -1,5 +1,6 @@
 import { batchOf } from '../client/redis-batches.js';
-import { flagOf, integerOf, listOf, publishing, script, textOf } from '../client/redis-script.js';
+import { flagOf, integerOf, listOf, script, textOf } from '../client/redis-script.js';
+import { publishing } from '../client/common-scripts.js';
 
 /** One node's reply to a vote request. */
 export type VoteReply = { readonly granted: true } | { readonly granted: false; readonly seen: SeenVote };

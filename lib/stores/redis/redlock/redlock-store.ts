@@ -21,7 +21,7 @@ import type { Opening } from '../../common/lifecycle.js';
 import { untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { driverFor } from '../client/driver-factory.js';
-import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
+import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf } from '../client/redis-subscriptions.js';
 import { RedlockKeys } from './redlock-keys.js';
 import { RedlockLocks, type QuorumGrant } from './redlock-locks.js';

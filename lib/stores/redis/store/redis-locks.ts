@@ -9,7 +9,8 @@ import {
 import type { LeaseRequest, Releaser } from '../../common/lease-hold.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import { isWrongType } from '../client/redis-errors.js';
-import { renewScript, wholeMs, type RedisScript } from '../client/redis-script.js';
+import { wholeMs, type RedisScript } from '../client/redis-script.js';
+import { renewScript } from '../client/common-scripts.js';
 import type { RedisKeys } from './redis-keys.js';
 import type { ReplicaConfirmations } from './redis-replicas.js';
 import {

@@ -6,17 +6,8 @@ import { readRecordOptions } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
-import {
-  clusteredArgument,
-  flagOf,
-  integerOf,
-  listOf,
-  publishing,
-  script,
-  textOf,
-  wholeMs,
-  type RedisScript,
-} from '../client/redis-script.js';
+import { flagOf, integerOf, listOf, script, textOf, wholeMs, type RedisScript } from '../client/redis-script.js';
+import { clusteredArgument, publishing } from '../client/common-scripts.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
@@ -149,7 +140,7 @@ class RedisRecords implements RecordStore {
     return this.#lifecycle.open();
   }
 
-  acquire(
+  async acquire(
     key: string,
     owner: string,
     fingerprint: string,
@@ -157,7 +148,10 @@ class RedisRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const args = [owner, fingerprint, wholeMs(lockTtl)];
-    return trackingUnsent((onSend) => this.#run(acquireScript, key, args, { signal, onSend }));
+    const found = await trackingUnsent((onSend) => this.#run(acquireScript, key, args, { signal, onSend }));
+    // The caller may now wait for a notification.
+    if (found.state === 'in-flight') this.#lifecycle.current?.server.subscriptions.verify();
+    return found;
   }
 
   async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
@@ -223,7 +217,6 @@ class RedisRecordEvents {
     return {
       stop: this.#listeners.add(key, notify),
       get live() {
-        subscriptions.verify();
         return subscriptions.isLive;
       },
     };

@@ -6,13 +6,7 @@ import type { BatchScript } from '../client/redis-batches.js';
 import { RedisConnection } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import {
-  connectAndCheck,
-  detectHashSlots,
-  refuseTwemproxy,
-  requireSameDatabase,
-  slotsScript,
-} from '../client/server-checks.js';
+import { detectHashSlots, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
 
 /** What the lock store and the record store do differently. */
@@ -57,7 +51,7 @@ export class RedisServer {
     const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch);
     let server: RedisServer | undefined;
     try {
-      const opened = connectAndCheck(connection, { timeout: connectTimeout, onRetry }, () => {
+      const opened = connection.readiness.wait({ timeout: connectTimeout, onRetry }).then(() => {
         server = new RedisServer(driver, connection, settings, profile);
         return setUp(server);
       });
@@ -89,22 +83,13 @@ export class RedisServer {
    * Returns warnings about server settings that can cause locks or records to be lost. Empty if the user may not run
    * INFO.
    *
-   * @throws LockStoreError if INFO fails because the server is twemproxy
+   * @throws LockStoreError if INFO gets no reply
    */
   async warnings(): Promise<string[]> {
     const { connection } = this;
     const { keeps, probeName } = this.profile;
-    let info: string;
-    try {
-      const sections = ['memory', 'replication'].map((section) =>
-        connection.onNode(probeName, (node) => node.command('INFO', section)),
-      );
-      info = (await Promise.all(sections)).map(String).join('\n');
-    } catch {
-      await refuseTwemproxy(connection.driver);
-      // INFO is optional, so an ACL without +info is not an error.
-      return [];
-    }
+    const sections = ['memory', 'replication'].map((section) => readInfo(connection, probeName, section));
+    const info = (await Promise.all(sections)).join('\n');
     const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
     const warnings: string[] = [];
     const policy = field('maxmemory_policy');

@@ -20,7 +20,7 @@ import { asUnsent } from '../../common/store-errors.js';
 import { untilNextPoll } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
 import { isIoredisCluster, isNodeRedisCluster } from '../client/redis-client.js';
-import { RENEWALS_PER_SCRIPT } from '../client/redis-script.js';
+import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf, type Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { RedisKeys } from './redis-keys.js';

@@ -1,5 +1,6 @@
 // The Lua functions from which redis-scripts.ts builds its scripts. Times are in ms, on the server's clock.
-import { clusteredArgument, publishing, wholeMs } from '../client/redis-script.js';
+import { wholeMs } from '../client/redis-script.js';
+import { clusteredArgument, publishing } from '../client/common-scripts.js';
 
 /**
  * server_time() returns the server's clock as TIME does: {seconds, µs}, as strings. now_ms() returns it in ms.
