@@ -204,13 +204,15 @@ describe('permissions and TLS', () => {
     const tls = { key: join(folder, 'key.pem'), cert: join(folder, 'cert.pem') };
     await promisify(execFile)('openssl', [
       ...['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '1', '-subj', '/CN=localhost'],
-      ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', tls.key, '-out', tls.cert],
+      ...['-addext', 'subjectAltName=IP:127.0.0.1,DNS:localhost', '-keyout', tls.key, '-out', tls.cert],
     ]);
     const server = await EtcdServer.start({ tls });
     ends.push(() => server.stop());
-    const store = await open({ hosts: server.url, credentials: { rootCertificate: readFileSync(tls.cert) } });
+    // gRPC sends the host as the TLS server name, and Node deprecates an IP address there.
+    const hosts = server.url.replace('127.0.0.1', 'localhost');
+    const store = await open({ hosts, credentials: { rootCertificate: readFileSync(tls.cert) } });
     expect(await (await take(store, key)).release()).toBe(true);
-    const error = await failureOf(open({ hosts: server.url, connectTimeout: '500ms' }));
+    const error = await failureOf(open({ hosts, connectTimeout: '500ms' }));
     expect(error).toMatchObject({ code: 'LOCK_STORE' });
   });
 });
