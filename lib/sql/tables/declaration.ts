@@ -78,7 +78,7 @@ export interface ServerDdl<O extends SqlObject = SqlObject> extends Ddl<O> {
   probe(query: Query, set: TableSet, object: O): Promise<string | undefined>;
 }
 
-export interface Found {
+interface Found {
   /** A property of the table under which statements would succeed without excluding anybody, and its fix. */
   readonly hazard: string | undefined;
 }

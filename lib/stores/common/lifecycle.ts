@@ -10,7 +10,7 @@ export interface Opening {
   readonly onRetry: (cause: unknown) => void;
 }
 
-export interface LifecycleSteps<T> {
+interface LifecycleSteps<T> {
   /** The store's name. */
   readonly name: string;
   open(opening: Opening): Promise<T>;

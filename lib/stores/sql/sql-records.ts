@@ -6,10 +6,9 @@ import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { recordState } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
-import type { SqlResult } from './pool/pooled-connection.js';
 import { SqlRunner } from './sql-runner.js';
 import type { SqlListener, SqlServer } from './sql-server.js';
-import { parameters, type Statement } from './statement.js';
+import { parameters, type SqlResult, type Statement } from './statement.js';
 import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 
 /**
@@ -61,7 +60,10 @@ export class SqlRecords implements RecordStore {
       dispose: () => this.#runner.close(),
     });
     this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal);
-    if (listener) listener.onWarning = this.#warn;
+    if (listener) {
+      listener.onWarning = this.#warn;
+      listener.onNotification = (id) => this.#watchers.notify(id);
+    }
     this.watch = listener && ((key, notify) => this.#watch(listener, key, notify));
   }
 
@@ -114,10 +116,16 @@ export class SqlRecords implements RecordStore {
 
   /** @param listener delivers the ids (hex) of records that were completed or released */
   #watch(listener: SqlListener, key: string, notify: () => void): RecordWatch {
-    const stop = this.#watchers.add(keyHash(key).toString('hex'), notify);
-    listener.start((id) => this.#watchers.notify(id));
+    const unwatch = this.#watchers.add(keyHash(key).toString('hex'), notify);
+    let isStopped = false;
+    listener.addWaiter();
     return {
-      stop,
+      stop() {
+        if (isStopped) return;
+        isStopped = true;
+        unwatch();
+        listener.removeWaiter();
+      },
       get live() {
         return listener.live;
       },

@@ -3,9 +3,8 @@ import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
-import type { RunSql, SqlResult } from './pool/pooled-connection.js';
 import type { SqlServer } from './sql-server.js';
-import { parameters, type Statement } from './statement.js';
+import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
 
 /** How often a call is repeated on another connection after a read-only server has refused it. */
 const READ_ONLY_RETRIES = 2;

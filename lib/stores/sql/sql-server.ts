@@ -3,7 +3,7 @@ import type { LockTables } from '../../sql/table-names.js';
 import type { ServerDdl } from '../../sql/tables/declaration.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
-import type { RunSql } from './pool/pooled-connection.js';
+import type { RunSql } from './statement.js';
 
 /** A PostgreSQL or MySQL server, as one lock store or one record store uses it. */
 export interface SqlServer {
@@ -34,7 +34,9 @@ export interface SqlListener {
   readonly live: boolean;
   /** Called when notifications stop although the server replies, and when they resume. */
   onWarning: ((warning: string) => void) | undefined;
-  /** Starts listening. Never throws. */
-  start(notify: (payload: string) => void): void;
+  onNotification: ((payload: string) => void) | undefined;
+  /** Listens at least until the matching {@link removeWaiter}. Never throws. */
+  addWaiter(): void;
+  removeWaiter(): void;
   close(): void;
 }

@@ -10,6 +10,18 @@ export interface BoundStatement {
   readonly params: readonly unknown[];
 }
 
+/** The result of a statement. */
+export interface SqlResult {
+  readonly rows: readonly Readonly<Record<string, unknown>>[];
+  /** The number of affected rows. */
+  readonly changes: number;
+  /** MySQL and MariaDB: the auto-increment value or `LAST_INSERT_ID(…)` of the statement. */
+  readonly insertId?: bigint | undefined;
+}
+
+/** Runs one statement on any connection, within the command timeout. */
+export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
+
 /** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
 type ParameterStyle = 'dollar' | 'question';
 

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import pg from 'pg';
 import type { LockStore } from '../../../lib/core/contract/index.js';
@@ -10,7 +9,7 @@ import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { take } from '../../support/stores/redis/redis-requests.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
@@ -29,12 +28,7 @@ async function expectWakeUp(holder: LockStore, waiter: LockStore): Promise<void>
   const hold = await take(holder, 'key', { ttl: HOUR });
   let polls = 0;
   const waiting = take(waiter, 'key', { wait: true, onStatus: () => (polls += 1) });
-  await until(async () => {
-    const before = polls;
-    // Without a listener, a waiter polls every 20 ms.
-    await sleep(200);
-    return polls > 1 && polls === before;
-  });
+  await untilPollsStop(() => polls);
   await hold.release();
   expect(await (await waiting).release()).toBe(true);
 }
@@ -71,6 +65,9 @@ test('a listener that the server refuses is reported, as is its recovery, and wa
   const store = await open({ schema: name, pool });
   const warnings: string[] = [];
   store.onWarning = (warning) => warnings.push(warning);
+  // The store listens only while a caller waits. This wait ends when the store closes.
+  await take(store, 'other', { ttl: HOUR });
+  take(store, 'other', { wait: true }).catch(() => undefined);
   await expectWakeUp(store, store);
 
   refuses = true;

@@ -172,7 +172,10 @@ class Request<T> {
     });
   }
 
-  /** Gives each attempt its own deadline. etcd3 reads the options again whenever it retries on another member. */
+  /**
+   * Gives each attempt its own deadline, and counts the attempts. It needs a getter with a side effect: the only sign
+   * that the user's client retries on another member is that it reads the options again.
+   */
   #deadlines(): EtcdCallOptions {
     let reading = false;
     const next = (): number => {

@@ -1,5 +1,6 @@
 import { droppedError } from '../pool/connection-slots.js';
-import type { RunSql } from '../pool/pooled-connection.js';
+import type { RunSql } from '../statement.js';
+import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;
 /**
@@ -7,9 +8,6 @@ const MAX_BATCH_SIZE = 128;
  * timeout.
  */
 const SPLIT_PARTS = 12;
-
-/** How long a key counts as blocked after its last failure. */
-const BLOCKED_FOR_MS = 10_000;
 
 /** Node's own, also under a test's fake timers, which would hold back every call after the first. */
 const atEndOfTurn = setImmediate;
@@ -125,31 +123,5 @@ export class Batcher<Call extends { readonly key: string }, Result> {
   #split(calls: readonly Pending<Call, Result>[]): void {
     const size = Math.ceil(calls.length / SPLIT_PARTS);
     for (let from = 0; from < calls.length; from += size) this.#sendApart(calls.slice(from, from + size));
-  }
-}
-
-/**
- * The keys whose last write has failed, as it does when another transaction has locked the row. Each further write
- * would occupy a connection for a whole timeout, so a few such keys could leave none for the others.
- */
-export class BlockedKeys {
-  readonly #until = new Map<string, number>();
-
-  has(key: string): boolean {
-    return this.#until.size > 0 && performance.now() < (this.#until.get(key) ?? 0);
-  }
-
-  /** Records the outcome of a statement that may wait for the key's row. */
-  async track<T>(key: string, write: Promise<T>): Promise<T> {
-    try {
-      const result = await write;
-      this.#until.delete(key);
-      return result;
-    } catch (error) {
-      const now = performance.now();
-      for (const [other, until] of this.#until) if (until <= now) this.#until.delete(other);
-      this.#until.set(key, now + BLOCKED_FOR_MS);
-      throw error;
-    }
   }
 }

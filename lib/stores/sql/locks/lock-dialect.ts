@@ -1,5 +1,4 @@
-import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
-import type { BoundStatement, Statement } from '../statement.js';
+import type { BoundStatement, RunSql, SqlResult, Statement } from '../statement.js';
 import type { Renewals, Ticket } from './lock-table.js';
 
 /**

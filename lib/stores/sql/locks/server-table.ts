@@ -7,12 +7,12 @@ import type { LeaseRequest } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { droppedError, type Priority, type Turn } from '../pool/connection-slots.js';
-import type { RunSql } from '../pool/pooled-connection.js';
 import { SqlRunner } from '../sql-runner.js';
 import type { SqlServer } from '../sql-server.js';
-import { parameters, type Statement } from '../statement.js';
+import { parameters, type RunSql, type Statement } from '../statement.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
-import { Batcher, BlockedKeys } from './batcher.js';
+import { Batcher } from './batcher.js';
+import { BlockedKeys } from './blocked-keys.js';
 import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
   Acquisition,
@@ -28,8 +28,6 @@ import type {
   Ticket,
 } from './lock-table.js';
 import { holderOf, inspectShared } from './shared-locks.js';
-import { SqlStore } from './sql-store.js';
-import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<LeaseRequest, 'key' | 'owner'>;
@@ -48,7 +46,7 @@ interface Opened {
   readonly releases: Batcher<Release, boolean>;
 }
 
-interface ServerStoreOptions extends ServerPace, Pick<StoreGuarantees, 'wakeUp'> {
+export interface ServerTableOptions extends Pick<StoreGuarantees, 'wakeUp'> {
   /** @param names the quoted, qualified names of the tables */
   dialectOf(names: LockTables): LockDialect;
 }
@@ -75,7 +73,7 @@ export class ServerTable implements LockTable {
 
   constructor(
     private readonly server: SqlServer,
-    private readonly options: ServerStoreOptions,
+    private readonly options: ServerTableOptions,
   ) {
     this.name = server.name;
     this.guarantees = {
@@ -380,11 +378,4 @@ function readInspection(row: Values): StoreInspection | undefined {
     // Not every dialect stores the token in the row.
     fence: fence === undefined ? undefined : unlessNull(fence, 'fence', readBigint),
   };
-}
-
-/** Creates the lock store on PostgreSQL or MySQL. */
-export function serverStore(server: SqlServer, options: ServerStoreOptions): SqlStore {
-  const { pollInterval, fastPollInterval } = options;
-  const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
-  return new SqlStore(new ServerTable(server, options), new ServerWaiters(options, server.listener), ticketLife);
 }

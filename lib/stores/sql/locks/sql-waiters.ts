@@ -42,7 +42,9 @@ export class ServerWaiters implements SqlWaiters {
   constructor(
     private readonly settings: ServerPace,
     readonly listener?: SqlListener,
-  ) {}
+  ) {
+    if (listener) listener.onNotification = (owner) => this.#wakeSignals.get(owner)?.notify();
+  }
 
   get pace(): PollPace {
     const { pollInterval, fastPollInterval } = this.settings;
@@ -51,11 +53,12 @@ export class ServerWaiters implements SqlWaiters {
 
   add({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
     this.#wakeSignals.set(owner, wakeSignal);
-    this.listener?.start((woken) => this.#wakeSignals.get(woken)?.notify());
+    this.listener?.addWaiter();
   }
 
   delete({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
     if (this.#wakeSignals.get(owner) === wakeSignal) this.#wakeSignals.delete(owner);
+    this.listener?.removeWaiter();
   }
 
   close(reason: unknown): void {

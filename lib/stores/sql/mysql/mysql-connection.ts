@@ -1,7 +1,8 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
 import { MYSQL_PLAIN, notUnderstood, readBigint, readNumber, readRows } from '../../../sql/results.js';
-import { PooledConnection, type Lender, type SqlResult } from '../pool/pooled-connection.js';
+import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
+import type { SqlResult } from '../statement.js';
 import type { MysqlClient, MysqlReply } from './mysql-driver.js';
 import { isNotPrepared, isReadOnly, isSocketError } from './mysql-errors.js';
 import { socketOf } from './mysql2-internals.js';

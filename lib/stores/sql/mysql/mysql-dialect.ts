@@ -14,8 +14,7 @@ import type { LockTables } from '../../../sql/table-names.js';
 import { groupBy } from '../../../utils/in-chunks.js';
 import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
-import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
-import { bind, statement, type Statement } from '../statement.js';
+import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 
 /** Returns an SQL expression for the current time plus `milliseconds`. */
 const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;

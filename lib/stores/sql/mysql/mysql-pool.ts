@@ -1,7 +1,8 @@
 import { readNumber, readText } from '../../../sql/results.js';
 import { within } from '../../common/deadline.js';
 import { ClientPool } from '../pool/client-pool.js';
-import type { Lender, RunSql, SessionId } from '../pool/pooled-connection.js';
+import type { Lender, SessionId } from '../pool/pooled-connection.js';
+import type { RunSql } from '../statement.js';
 import { MysqlConnection } from './mysql-connection.js';
 import { ownPool, type CallbackPool, type MysqlClient } from './mysql-driver.js';
 import { errorNumber, isReadOnly } from './mysql-errors.js';

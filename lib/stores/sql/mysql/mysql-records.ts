@@ -2,9 +2,8 @@ import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { readRecordOptions } from '../../common/records.js';
-import type { SqlResult } from '../pool/pooled-connection.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
-import { statement } from '../statement.js';
+import { statement, type SqlResult } from '../statement.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlServer } from './mysql-server.js';
 

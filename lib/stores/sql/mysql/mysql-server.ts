@@ -1,7 +1,7 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { readText, unlessNull } from '../../../sql/results.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
-import type { RunSql } from '../pool/pooled-connection.js';
+import type { RunSql } from '../statement.js';
 import type { SqlServer } from '../sql-server.js';
 import { isConflict, toLockError } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';

@@ -1,5 +1,5 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
-import { serverStore } from '../locks/server-table.js';
+import { serverStore } from '../locks/server-store.js';
 import { MysqlDialect } from './mysql-dialect.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlServer } from './mysql-server.js';

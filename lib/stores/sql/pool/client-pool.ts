@@ -10,9 +10,9 @@ import {
   type Lender,
   type PooledClient,
   type PooledConnection,
-  type RunSql,
   type SessionId,
 } from './pooled-connection.js';
+import type { RunSql } from '../statement.js';
 import { Reaper } from './reaper.js';
 
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
@@ -333,6 +333,8 @@ export abstract class ClientPool<
   async #verifyOne(pool: Pool): Promise<void> {
     const lender = { ...this.#lender('call'), onFailure: () => undefined };
     const connection = await this.#checkOut(pool, lender, VERIFY_TIMEOUT_MS);
+    // The pool may have opened a new client, on which the connect listeners still run their statements.
+    if (!this.#sessions.has(connection.client)) await this.#prepare(connection, () => VERIFY_TIMEOUT_MS);
     try {
       await connection.verifyPrimary(VERIFY_TIMEOUT_MS);
     } finally {

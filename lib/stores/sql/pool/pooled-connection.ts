@@ -1,18 +1,7 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { readBoolean } from '../../../sql/results.js';
 import { Deadline } from '../../common/deadline.js';
-
-/** The result of a statement. */
-export interface SqlResult {
-  readonly rows: readonly Readonly<Record<string, unknown>>[];
-  /** The number of affected rows. */
-  readonly changes: number;
-  /** MySQL and MariaDB: the auto-increment value or `LAST_INSERT_ID(…)` of the statement. */
-  readonly insertId?: bigint | undefined;
-}
-
-/** Runs one statement on any connection, within the command timeout. */
-export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
+import type { SqlResult } from '../statement.js';
 
 /** Reports that a connection leads to a replica or a demoted primary. */
 export class NotPrimaryError extends Error {

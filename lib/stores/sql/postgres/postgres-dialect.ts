@@ -3,8 +3,7 @@ import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/resu
 import type { LockTables } from '../../../sql/table-names.js';
 import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
-import type { RunSql, SqlResult } from '../pool/pooled-connection.js';
-import { bind, parameters, statement, type Statement } from '../statement.js';
+import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { isRowError } from './postgres-errors.js';
 
 /** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */

@@ -15,7 +15,7 @@ const BACKOFF = { initial: 100, max: 10_000 };
 // Some proxies never deliver notifications, so frequent retries would be wasted.
 const UNDELIVERED_RETRY_MS = 60_000;
 // Keeps the connection between consecutive waits, such as those of a worker loop.
-const LINGER_MS = 2_000;
+const LINGER_MS = 2_500;
 // A busy transaction pooler can pass one round by chance.
 const SESSION_CHECK_ROUNDS = 12;
 
@@ -23,18 +23,17 @@ const SESSION_CHECK_ROUNDS = 12;
  * Receives release notifications over one LISTEN connection, and reconnects when it fails. The connection is opened by
  * the first wait, and returns to the pool when there has been no waiter for a while. Without it, waiters poll more
  * often.
- *
- * Every poll of a waiter reads {@link live}, which is how the listener knows that it is still needed.
  */
 export class PostgresListener implements SqlListener {
   onWarning: ((warning: string) => void) | undefined;
-  #notify: ((owner: string) => void) | undefined;
+  onNotification: ((payload: string) => void) | undefined;
   #connection: PostgresConnection | undefined;
   #live = false;
   #closed = false;
   /** Whether the listener is neither connected nor trying to connect. */
   #idle = true;
-  #lastPollAt = -Infinity;
+  #waiters = 0;
+  #lastWaitEndedAt = -Infinity;
   #timer: Timer | undefined;
   #failures = 0;
   #reported = false;
@@ -45,13 +44,19 @@ export class PostgresListener implements SqlListener {
   ) {}
 
   get live(): boolean {
-    this.#wake();
     return this.#live;
   }
 
-  start(notify: (owner: string) => void): void {
-    this.#notify ??= notify;
-    this.#wake();
+  addWaiter(): void {
+    this.#waiters += 1;
+    if (!this.#idle || this.#closed) return;
+    this.#idle = false;
+    void this.#listen();
+  }
+
+  removeWaiter(): void {
+    this.#waiters -= 1;
+    this.#lastWaitEndedAt = performance.now();
   }
 
   close(): void {
@@ -59,16 +64,9 @@ export class PostgresListener implements SqlListener {
     this.#stop();
   }
 
-  #wake(): void {
-    this.#lastPollAt = performance.now();
-    if (!this.#idle || this.#closed) return;
-    this.#idle = false;
-    void this.#listen();
-  }
-
-  /** The time for which the connection is still needed, in ms. Waiters may poll as rarely as every `pollInterval`. */
+  /** The minimum time for which the connection is still needed, in ms. */
   get #neededForMs(): number {
-    return this.#lastPollAt + LINGER_MS + this.settings.pollInterval - performance.now();
+    return this.#waiters > 0 ? LINGER_MS : this.#lastWaitEndedAt + LINGER_MS - performance.now();
   }
 
   async #listen(): Promise<void> {
@@ -83,7 +81,7 @@ export class PostgresListener implements SqlListener {
       connection.onEnded = () => this.#reconnectAfter(backoff(0, BACKOFF));
       const probe = randomBytes(16).toString('hex');
       const echoed = new Promise<void>((resolve) => {
-        connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.#notify?.(payload)));
+        connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.onNotification?.(payload)));
       });
       await connection.verifyPrimary(commandTimeout);
       if (!connection.isDirect && (await this.#sharesSessions(connection))) {

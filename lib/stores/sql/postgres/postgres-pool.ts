@@ -1,6 +1,7 @@
 import { readNumber, readText, unlessNull } from '../../../sql/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
-import type { Lender, RunSql, SessionId } from '../pool/pooled-connection.js';
+import type { Lender, SessionId } from '../pool/pooled-connection.js';
+import type { RunSql } from '../statement.js';
 import { backendKeyOf, socketOf } from './pg-internals.js';
 import { PostgresConnection, type Route } from './postgres-connection.js';
 import {

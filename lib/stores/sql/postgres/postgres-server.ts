@@ -4,7 +4,7 @@ import { readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { TableUser } from '../../../sql/tables/table-errors.js';
-import type { RunSql } from '../pool/pooled-connection.js';
+import type { RunSql } from '../statement.js';
 import type { Location, SqlServer } from '../sql-server.js';
 import { hasConnectHook } from './postgres-driver.js';
 import { isConflict, toLockError } from './postgres-errors.js';

@@ -1,5 +1,5 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
-import { serverStore } from '../locks/server-table.js';
+import { serverStore } from '../locks/server-store.js';
 import { PostgresDialect } from './postgres-dialect.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
 import { postgresServer } from './postgres-server.js';

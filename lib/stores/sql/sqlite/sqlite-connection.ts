@@ -42,8 +42,8 @@ export class SqliteConnection<Table> {
     private readonly Table: TableClass<Table>,
   ) {}
 
-  /** The path of the write-ahead log, which exists only in WAL mode. */
-  get writeAheadLog(): string {
+  /** Resolves the path of the write-ahead log, which exists only in WAL mode. */
+  findWriteAheadLog(): string {
     return `${realpathSync(this.settings.filename)}-wal`;
   }
 

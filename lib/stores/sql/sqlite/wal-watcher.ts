@@ -56,7 +56,7 @@ export class WalWatcher implements SqlWaiters {
 
   #start(): void {
     try {
-      const watcher = watch(this.connection.writeAheadLog, { persistent: false }, (event) => {
+      const watcher = watch(this.connection.findWriteAheadLog(), { persistent: false }, (event) => {
         // The log was deleted or replaced. The next waiter starts a new watcher.
         if (event === 'rename') this.#stop();
         this.#changed();

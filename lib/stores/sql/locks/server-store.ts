@@ -1,0 +1,11 @@
+import type { SqlServer } from '../sql-server.js';
+import { ServerTable, type ServerTableOptions } from './server-table.js';
+import { SqlStore } from './sql-store.js';
+import { ServerWaiters, type ServerPace } from './sql-waiters.js';
+
+/** Creates the lock store on PostgreSQL or MySQL. */
+export function serverStore(server: SqlServer, options: ServerTableOptions & ServerPace): SqlStore {
+  const { pollInterval, fastPollInterval } = options;
+  const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
+  return new SqlStore(new ServerTable(server, options), new ServerWaiters(options, server.listener), ticketLife);
+}
