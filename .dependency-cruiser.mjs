@@ -20,7 +20,7 @@ const PEERS = {
 /** The folders of the stores. The other files of `redis`, `sql` and `coordination` are shared within that family. */
 const STORES = STORE_ENTRY_POINTS.map(({ source }) => relative('lib', dirname(source)));
 
-const FOUNDATION = ['utils', 'core/(contract|errors|keys|options|load-package|result-codec)'];
+const FOUNDATION = ['utils', 'core/(contract|deadline|errors|keys|options|load-package|result-codec)'];
 
 const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
 const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
@@ -94,12 +94,7 @@ export default {
       to: { path: lib(...STORES), pathNot: lib(store) },
     })),
     layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql', 'fencing']),
-    layer('transaction-knows-no-engine', lib('transaction'), [
-      ...FOUNDATION,
-      'sql',
-      'transaction',
-      'stores/common/deadline',
-    ]),
+    layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql', 'transaction']),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',

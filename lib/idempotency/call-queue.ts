@@ -1,20 +1,17 @@
-import type { LoggerService } from '@nestjs/common';
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
-  detailOf,
   IdempotencyConflictError,
   IdempotencyMismatchError,
   isRetryable,
   isUnsent,
   LockShutdownError,
   LockStoreError,
-  LockUnavailableError,
 } from '../core/errors/index.js';
 import { backoff, jitter } from '../utils/backoff.js';
-import { throttledLog } from '../utils/throttled-log.js';
 import { WakeSignal } from '../utils/wake-signal.js';
+import type { ReportOutage } from './outage-reporter.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
@@ -234,18 +231,4 @@ export class CallQueue {
     waiter.call.signal?.removeEventListener('abort', waiter.abort);
     if (this.#waiters.size === 0) this.#wakeSignal.notify();
   }
-}
-
-/** Logs that a record store has failed a call, and returns the error for the caller. */
-export type ReportOutage = (records: RecordStore, key: string, cause: unknown) => LockUnavailableError;
-
-/** Nest does not log an `HttpException`, so without these warnings an outage would leave no trace. */
-export function outageReporter(logger: LoggerService): ReportOutage {
-  const warn = throttledLog((line) => void logger.warn(line));
-  return (records, key, cause) => {
-    const detail = `The call for "${key}" did not run: the record store (${records.name}) failed: ${detailOf(cause)}`;
-    const error = new LockUnavailableError(detail, { key, cause, retryable: isRetryable(cause) });
-    warn(records.name, () => error.detail);
-    return error;
-  };
 }

@@ -12,7 +12,7 @@ import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
-import { CallQueue, outageReporter, type Call } from './call-queue.js';
+import { CallQueue, type Call } from './call-queue.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -21,6 +21,7 @@ import {
   type IdempotencySettings,
 } from './idempotency-options.js';
 import { OperationNames } from './operation.js';
+import { outageReporter } from './outage-reporter.js';
 import {
   notReplayable,
   replay,

@@ -1,4 +1,5 @@
 import { systemClock } from '../core/contract/index.js';
+import { bounded } from '../core/deadline.js';
 import { LockContendedError, LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql/executor.js';
@@ -7,7 +8,6 @@ import type { Row } from '../sql/tables/declaration.js';
 import { findObject } from '../sql/tables/ensure-tables.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
-import { bounded } from '../stores/common/deadline.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 /** The server-specific parts of a transaction lock. */

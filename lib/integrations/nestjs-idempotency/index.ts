@@ -1,7 +1,7 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { StoreUse, type RecordStore } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
-import { outageReporter, type ReportOutage } from '../../idempotency/call-queue.js';
+import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {

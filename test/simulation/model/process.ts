@@ -9,7 +9,7 @@ import {
   IdempotencyRuntimeRef,
 } from '../../../lib/idempotency/idempotency-runtime.js';
 import { LockService } from '../../../lib/lock.service.js';
-import { Candidate, type Participant } from '../../../lib/nest/leaders/leader-elections.js';
+import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';

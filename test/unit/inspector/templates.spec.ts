@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { Templates } from '../../../lib/inspector/declared-locks.js';
+import { Templates } from '../../../lib/inspector/templates.js';
 
 function matches(template: string, key: string): boolean {
   const templates = new Templates();

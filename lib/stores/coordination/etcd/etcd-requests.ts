@@ -1,9 +1,9 @@
 import { systemClock } from '../../../core/contract/index.js';
+import { bounded } from '../../../core/deadline.js';
 import type { LockError, LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
-import { bounded } from '../../common/deadline.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { EtcdEndpoints } from './etcd-client.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';

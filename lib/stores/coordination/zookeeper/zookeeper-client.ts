@@ -1,10 +1,10 @@
 import { EventEmitter, once } from 'node:events';
 import { systemClock } from '../../../core/contract/index.js';
+import { within } from '../../../core/deadline.js';
 import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { within } from '../../common/deadline.js';
 import {
   checkInternals,
   chrootOf,

@@ -1,6 +1,6 @@
+import { bounded } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../utils/show.js';
-import { bounded } from '../../common/deadline.js';
 import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
 import type { RawClient, Done, Stat } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';

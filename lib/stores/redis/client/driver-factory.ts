@@ -1,7 +1,7 @@
+import { within } from '../../../core/deadline.js';
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { findPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import type { ServerUrl } from '../../../core/options/server-url.js';
-import { within } from '../../common/deadline.js';
 import { IoredisClusterDriver } from './ioredis-cluster-driver.js';
 import { IoredisDriver } from './ioredis-driver.js';
 import { NodeRedisDriver } from './node-redis-driver.js';

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
-import { bounded } from '../../common/deadline.js';
+import { bounded } from '../../../core/deadline.js';
 import { NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
 import { appliedKeyPrefix } from './node-redis-internals.js';
 import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';

@@ -1,5 +1,5 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
-import { within } from '../../common/deadline.js';
+import { within } from '../../../core/deadline.js';
 import {
   reconnectDelay,
   type ConnectionListener,

@@ -1,6 +1,6 @@
 import { systemClock } from '../../../core/contract/index.js';
+import { bounded, within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
-import { bounded, within } from '../../common/deadline.js';
 import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
 import { isMoved, isNoScript, isReadOnly, isTimeout, toLockError } from './redis-errors.js';

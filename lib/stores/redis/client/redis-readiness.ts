@@ -1,7 +1,7 @@
 import { systemClock } from '../../../core/contract/index.js';
+import { bounded } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
-import { bounded } from '../../common/deadline.js';
 import type { RedisDriver } from './redis-driver.js';
 import { isReset, isTimeout, isVague, sanitized, toLockError } from './redis-errors.js';
 

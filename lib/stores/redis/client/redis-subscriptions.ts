@@ -1,6 +1,6 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { within } from '../../../core/deadline.js';
 import { backoff } from '../../../utils/backoff.js';
-import { within } from '../../common/deadline.js';
 import type { RedisConnection } from './redis-connection.js';
 import { reconnectDelay, type Subscriber } from './redis-driver.js';
 import { isPermanent, toLockError } from './redis-errors.js';

@@ -10,12 +10,12 @@ import {
   type StoreHold,
   type TransferRequest,
 } from '../../../core/contract/index.js';
+import { within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
-import { within } from '../../common/deadline.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';

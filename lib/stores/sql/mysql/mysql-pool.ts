@@ -1,5 +1,5 @@
+import { within } from '../../../core/deadline.js';
 import { readNumber, readText } from '../../../sql/results.js';
-import { within } from '../../common/deadline.js';
 import { ClientPool } from '../pool/client-pool.js';
 import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';

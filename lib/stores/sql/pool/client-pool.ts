@@ -1,8 +1,8 @@
 import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
+import { Deadline, within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
-import { Deadline, within } from '../../common/deadline.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import {

@@ -1,7 +1,7 @@
+import { Deadline } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { onAbort } from '../../../utils/cancellation.js';
 import { Backlog, type Queued } from '../../../utils/fifo.js';
-import { Deadline } from '../../common/deadline.js';
 
 /**
  * The order in which callers get a connection: renewals, whose leases would expire; releases, which free a key;

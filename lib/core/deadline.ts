@@ -1,6 +1,6 @@
-import { systemClock, type Timer } from '../../core/contract/index.js';
-import { LockStoreError } from '../../core/errors/index.js';
-import { attempt } from '../../utils/attempt.js';
+import { attempt } from '../utils/attempt.js';
+import { systemClock, type Timer } from './contract/index.js';
+import { LockStoreError } from './errors/index.js';
 
 /** The timeout of a request to a server. */
 export class Deadline {

@@ -1,0 +1,99 @@
+import { AsyncResource } from 'node:async_hooks';
+import type { LockEngine } from '../../core/engine/lock-engine.js';
+import type { Lock } from '../../core/engine/lock.js';
+import { LockLostError, LockShutdownError } from '../../core/errors/index.js';
+import { Campaign } from '../../core/runtime/campaign.js';
+import { onAbort } from '../../utils/cancellation.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
+import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
+
+/** A provider that takes part in an election. */
+export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLost>;
+
+/**
+ * The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from
+ * flooding the log.
+ */
+const PAUSE_TTL_FRACTION = 1 / 3;
+
+const IDENTITY = Symbol('nestjs-distributed-lock:participant');
+
+/** This application instance's candidacy in one election, on behalf of all providers that take part in it. */
+export class Candidate {
+  readonly #participants = new Map<unknown, Participant>();
+
+  constructor(
+    private readonly engine: LockEngine,
+    readonly campaign: Campaign,
+    private readonly onError: (what: string, error: unknown) => void,
+  ) {}
+
+  /** Adds a provider, unless it was already added under another injection token. */
+  add(participant: Participant): void {
+    // With Nest's `instrument` option, each token has its own Proxy. A marker property identifies the shared target.
+    if (!Object.hasOwn(participant, IDENTITY)) Reflect.defineProperty(participant, IDENTITY, { value: Symbol() });
+    const identity: unknown = Reflect.get(participant, IDENTITY) ?? participant;
+    if (!this.#participants.has(identity)) this.#participants.set(identity, participant);
+  }
+
+  /** Campaigns again after each term, until the application shuts down. Never rejects. */
+  async run(): Promise<void> {
+    const { clock, shutdownAnnounced } = this.engine;
+    // In a worker without a server, nothing else may keep the process alive between two terms.
+    const pause = new WakeSignal({ clock, keepAlive: true });
+    onAbort(shutdownAnnounced, () => pause.notify());
+    for (;;) {
+      let wasDeposed = false;
+      try {
+        wasDeposed = await this.campaign.run((lock, stepDown) => this.#lead(lock, stepDown));
+      } catch (error) {
+        // The engine logs losses itself.
+        const isExpected = error instanceof LockShutdownError || error instanceof LockLostError;
+        if (!isExpected) this.onError('this instance could not be elected', error);
+      }
+      if (shutdownAnnounced.aborted) return;
+      if (!wasDeposed) await pause.sleep(this.campaign.call.options.ttl * PAUSE_TTL_FRACTION);
+    }
+  }
+
+  /** Runs one term. Resolves to whether it ended with the loss of the lock. */
+  async #lead(lock: Lock, stepDown: () => void): Promise<boolean> {
+    let wasDeposed = false;
+    onAbort(lock.signal, () => (wasDeposed = !lock.held));
+    await Promise.all(
+      [...this.#participants.values()].map((participant) => this.#runHooks(participant, lock, stepDown)),
+    );
+    return wasDeposed;
+  }
+
+  /** Resolves when the term has ended and both hooks have returned. */
+  async #runHooks(participant: Participant, lock: Lock, stepDown: () => void): Promise<void> {
+    // An earlier participant may already have stepped down.
+    if (lock.signal.aborted) return;
+    const call = async (hook: keyof Participant): Promise<void> => {
+      try {
+        await participant[hook]?.(lock);
+      } catch (error) {
+        if (isCancellation(error, lock)) return;
+        const consequence = lock.signal.aborted ? '' : ', so this instance steps down';
+        this.onError(`${participant.constructor.name}.${hook}() failed${consequence}`, error);
+        stepDown();
+      }
+    };
+    const notified = new Promise<void>((resolve) => {
+      // Bound to the leader's call chain, so that the hook can still acquire locks during shutdown.
+      const notify = AsyncResource.bind(() => resolve(call('onLeadershipLost')));
+      onAbort(lock.signal, notify);
+    });
+    await Promise.all([call('onLeadershipAcquired'), notified]);
+  }
+}
+
+/** Returns whether an error merely reports that work was cancelled because the term ended. */
+function isCancellation(error: unknown, { key, signal }: Lock): boolean {
+  if (!signal.aborted) return false;
+  if (error === signal.reason || (error instanceof LockLostError && error.key === key)) return true;
+  const { name, cause } = (error ?? {}) as Partial<Error>;
+  // CanceledError is the axios equivalent of AbortError.
+  return name === 'AbortError' || name === 'CanceledError' || cause === signal.reason;
+}
