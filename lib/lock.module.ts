@@ -12,7 +12,6 @@ import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { forwardService, provideRef, requireSingletonOptions } from './nest/module-providers.js';
-import { otherCopies } from './nest/other-copies.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { show } from './utils/show.js';
 
@@ -28,7 +27,6 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
     { isGlobal: true, interceptor: false },
     (module, { isGlobal = true, interceptor = false }) => {
       rules.bool(interceptor, 'interceptor', 'LockModule');
-      const others = otherCopies(LockService, LockRuntimeRef);
       return {
         ...module,
         global: isGlobal,
@@ -42,10 +40,9 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
         providers: [
           ...(module.providers ?? []),
           ...configuredProviders(),
-          ...others,
           ...(interceptor ? [{ provide: APP_INTERCEPTOR, useClass: LockInterceptor }] : []),
         ],
-        exports: [CONFIGURED_SERVICE, LockRuntimeRef, ...others.map(({ provide }) => provide)],
+        exports: [CONFIGURED_SERVICE, LockRuntimeRef],
       };
     },
   )

@@ -16,8 +16,6 @@ import {
 import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
-import { registerCopy } from './nest/other-copies.js';
-import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
@@ -208,9 +206,6 @@ export class LockService {
     return this.runtime.engine.events.on(event, listener);
   }
 }
-
-registerCopy(LockService);
-registerCopy(LockRuntimeRef);
 
 function readManualCall(
   runtime: LockRuntime,

@@ -210,7 +210,7 @@ describe('LockModule', () => {
     await app.close();
   });
 
-  it('reports at start-up that a class uses another copy of the package', async () => {
+  it('fails to start if a class uses another copy of the package', async () => {
     const copy = '../../lib/lock.service.js?copy';
     const { LockService: OtherService } = (await import(copy)) as { LockService: typeof LockService };
     expect(OtherService).not.toBe(LockService);
@@ -219,16 +219,12 @@ describe('LockModule', () => {
     class Orders {
       constructor(@Inject(OtherService) readonly locks: LockService) {}
     }
-    const imports = () => [LockModule.forRoot({ store: memoryStore() })];
+    const imports = [LockModule.forRoot({ store: memoryStore() })];
     await expect(
-      Test.createTestingModule({ imports: imports(), providers: [Orders] })
+      Test.createTestingModule({ imports, providers: [Orders] })
         .setLogger(silent)
         .compile(),
-    ).rejects.toThrow(/Orders uses another copy of nestjs-distributed-lock .*`npm ls nestjs-distributed-lock/);
-    // The other copy is harmless as long as nothing injects it.
-    const app = await compile(...imports());
-    await app.init();
-    await app.close();
+    ).rejects.toThrow(/can't resolve dependencies of the Orders/);
   });
 
   it('refuses the memory store in production, unless singleProcess is set', async () => {
