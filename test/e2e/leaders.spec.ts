@@ -297,6 +297,15 @@ describe('campaign()', () => {
     expect(losses).toEqual([false]);
   });
 
+  it('reports a term under its template, which defaults to the key', async () => {
+    const locks = fakeLockService();
+    const templates: unknown[] = [];
+    locks.on('leadershipAcquired', ({ template }) => void templates.push(template));
+    await locks.campaign('feed', () => undefined);
+    await locks.campaign('feed:7', { template: 'feed:<tenant>' }, () => undefined);
+    expect(templates).toEqual(['feed', 'feed:<tenant>']);
+  });
+
   it('aborts the signal when the body ends', async () => {
     expect((await fakeLockService().campaign('x', ({ signal }) => signal)).aborted).toBe(true);
   });

@@ -23,6 +23,7 @@ const CAMPAIGN_DEFAULTS = { ...UNTIL_RELEASED, mode: EXCLUSIVE, wait: Infinity, 
 export class Campaign {
   readonly call: LockCall;
   readonly #engine: LockEngine;
+  readonly #template: string;
 
   /** @throws LockKeyError, LockOptionsError for invalid input, or a store that does not support the options */
   constructor(runtime: LockRuntime, key: string, given: CampaignOptions | undefined, callSite: string) {
@@ -30,6 +31,7 @@ export class Campaign {
     const options = resolveOptions(defaults, given, callSite, CAMPAIGN_OPTION_NAMES);
     this.call = runtime.manualCall(checkKey(key, callSite), options, callSite);
     this.#engine = runtime.engine;
+    this.#template = given?.template ?? key;
   }
 
   /** Waits until this process leads, and runs `body` for one term. However the term ends, the lock's signal aborts. */
@@ -59,7 +61,7 @@ export class Campaign {
   #reportTerm(lock: Lock): void {
     const { clock, events } = this.#engine;
     const { key, store } = lock;
-    const about = { key, store, template: key, fencingToken: tokenOf(lock) };
+    const about = { key, store, template: this.#template, fencingToken: tokenOf(lock) };
     const since = clock.now();
     onAbort(lock.signal, () => events.emit('leadershipLost', { ...about, led: clock.now() - since, lost: !lock.held }));
     events.emit('leadershipAcquired', about);
