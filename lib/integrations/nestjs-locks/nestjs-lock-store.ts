@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { Logger } from '@nestjs/common';
 import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
 import type { Hold } from '../../core/engine/hold.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
@@ -58,6 +59,10 @@ export class NestjsLockStore {
     const label = `${hostname()}:${process.pid}`;
     const stores = new Map([[NAME, hasSessions(store) ? new LongerSessions(store) : store]]);
     this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
+    // The other events reach `@nestjs/locks` as results or errors.
+    this.engine.events.on('storeWarning', ({ warning }) =>
+      Logger.warn(`The ${store.name} store: ${warning}`, 'NestjsLockStore'),
+    );
   }
 
   /** Connects to the store. Optional: otherwise the first call connects. */

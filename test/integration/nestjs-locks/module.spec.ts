@@ -32,3 +32,16 @@ it('registers the store before the application starts, and closes it at the end'
   await app.close();
   expect(closed).toEqual(['store']);
 });
+
+it('logs the warnings of the store', async () => {
+  const warnings: unknown[] = [];
+  const store = Object.assign(memoryStore(), { warnings: ['the server evicts keys'] });
+  const module = Test.createTestingModule({
+    imports: [LocksModule],
+    providers: [provideLockStore(LocksStorage, store)],
+  });
+  const app = await module.setLogger({ ...silent, warn: (line) => void warnings.push(line) }).compile();
+  await app.init();
+  await app.close();
+  expect(warnings).toEqual(['The memory store: the server evicts keys']);
+});
