@@ -1,6 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { PendingWithdrawals } from '../../../lib/stores/redis/redlock/redlock-withdrawals.js';
 import { until } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('pending withdrawals', () => {
   const withdrawal = (owner: string) => ({ key: 'k', owner, round: 0 });
