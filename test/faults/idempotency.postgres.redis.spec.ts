@@ -22,6 +22,8 @@ test(
   async () => {
     const seed = faultSeed();
     const random = new SeededRandom(seed);
+    // The number of retries depends on timing, and must not change the sequence of faults.
+    const traffic = new SeededRandom(seed + 1);
     // Nothing that either server has confirmed may be lost by its restart.
     const [postgres, redis] = await Promise.all([
       PostgresServer.start({ synchronous_commit: 'on' }),
@@ -30,7 +32,7 @@ test(
     const database = new pg.Pool({ connectionString: postgres.url });
     database.on('error', () => undefined);
     const workers: WorkerProcess<Commands>[] = [];
-    const config: Config = { postgres: postgres.url, redis: redis.url };
+    const config: Config = { postgres: postgres.url, redis: redis.url, seed };
     const start = async () =>
       void workers.push(await WorkerProcess.launch<Commands>('test/faults/idempotency.worker.ts', config));
     const answers: { callback: string; by: Mechanism; answer: string }[] = [];
@@ -38,11 +40,11 @@ test(
 
     /** Retries until there is a response, as a payment provider does. */
     const deliver = async (callback: string, by: Mechanism): Promise<void> => {
-      await sleep(random.between(0, DURATION));
+      await sleep(traffic.between(0, DURATION));
       const deadline = performance.now() + 60_000;
       for (;;) {
         try {
-          answers.push({ callback, by, answer: await random.pick(workers).remote.deliver(callback, by) });
+          answers.push({ callback, by, answer: await traffic.pick(workers).remote.deliver(callback, by) });
           return;
         } catch (error) {
           if (performance.now() > deadline) throw error;

@@ -9,16 +9,19 @@ import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { redisRecords } from '../../lib/stores/redis/store/index.js';
 import { onceInTransaction } from '../../lib/transaction/index.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
+import { SeededRandom } from '../support/workers/seeded-random.js';
 
 export interface Config {
   readonly postgres: string;
   readonly redis: string;
+  readonly seed: number;
 }
 
 export type Mechanism = 'transaction' | 'decorator';
 export type Commands = typeof commands;
 
 const config = JSON.parse(process.argv[2]!) as Config;
+const random = new SeededRandom(config.seed);
 const pool = new pg.Pool({ connectionString: config.postgres, max: 20 });
 pool.on('error', () => undefined);
 // A connection that breaks while it is in use tells only its client, and nobody who listens there means the end of the
@@ -31,7 +34,7 @@ class Payments {
   @Idempotent('payment:<callback>', { lockTtl: 500 })
   async byDecorator(callback: string): Promise<string> {
     const answer = randomUUID();
-    await sleep(Math.random() * 20);
+    await sleep(random.between(0, 20));
     await pool.query(INSERT, [`decorator:${callback}`, answer]);
     return answer;
   }
@@ -43,7 +46,7 @@ class Payments {
       const { result } = await onceInTransaction(client, callback, async () => {
         const answer = randomUUID();
         await client.query(INSERT, [`transaction:${callback}`, answer]);
-        await sleep(Math.random() * 20);
+        await sleep(random.between(0, 20));
         return answer;
       });
       await client.query('COMMIT');

@@ -11,6 +11,7 @@ import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
+import { faultSeed } from '../../support/workers/seeded-random.js';
 
 /** A caller's action: request the key in some mode, or release it. */
 type Step = { readonly caller: number; readonly limit: number };
@@ -103,7 +104,6 @@ const steps = fc.array(
 describe('a queue of mixed modes grants the key as the model predicts', () => {
   test.each(Object.entries(stores))('%s', async (name, store) => {
     await store.open();
-    const seed = Number(process.env['FAULT_SEED'] ?? Date.now() % 2 ** 31);
     const property = fc.asyncProperty(steps, async (sequence) => {
       const [model, callers] = [new Model(), new Callers(store, randomUUID())];
       for (const step of sequence) {
@@ -117,6 +117,6 @@ describe('a queue of mixed modes grants the key as the model predicts', () => {
       }
       await callers.end();
     });
-    await fc.assert(property, { seed, numRuns: name === 'memory' ? 200 : 25 });
+    await fc.assert(property, { seed: faultSeed(), numRuns: name === 'memory' ? 200 : 25 });
   });
 });

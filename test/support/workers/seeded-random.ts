@@ -23,10 +23,10 @@ export class SeededRandom {
   }
 }
 
-/** FAULT_SEED, or a new one. */
+/** Returns FAULT_SEED. The default is fixed, so that every run makes the same choices. */
 export function faultSeed(): number {
   const given = process.env['FAULT_SEED'];
-  return given ? Number(given) : Math.floor(Math.random() * 2 ** 31);
+  return given ? Number(given) : 1;
 }
 
 /** How long one run of faults lasts, in ms: FAULT_SECONDS, or `normal`. */
