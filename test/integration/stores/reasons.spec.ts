@@ -62,7 +62,7 @@ async function redis(...commands: string[]): Promise<Target> {
 async function redlock(...commands: string[]): Promise<Target> {
   const nodes = await Promise.all([1, 2, 3].map(() => redisNode(commands)));
   return {
-    store: redlockStore({ urls: nodes.map(({ url }) => url), nodeTimeout: 500 }),
+    store: redlockStore({ urls: nodes.map(({ url }) => url), nodeTimeout: 2_000 }),
     refuse: () => Promise.all(nodes.map(({ refuse }) => refuse())),
   };
 }

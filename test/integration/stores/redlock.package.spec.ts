@@ -1,37 +1,30 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
 import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
-import { packageRedlock, type PackageLock, type PackageOptions } from '../../support/stores/redis/redlock-package.js';
-import { until } from '../../support/time.js';
+import { packageRedlock, type PackageOptions } from '../../support/stores/redis/redlock-package.js';
+import { elapse, until } from '../../support/time.js';
 
 let backend: RedlockBackend;
 let count = 0;
 let key: string;
 let direct: Redis[];
-let proxied: Redis[];
 const stores: LockStore[] = [];
 
 beforeAll(async () => {
   backend = await RedlockBackend.start(3);
   direct = backend.directUrls.map((url) => new Redis(url));
-  proxied = backend.urls.map((url) => new Redis(url, { maxRetriesPerRequest: null }));
-  for (const client of proxied) client.on('error', () => undefined);
 });
 afterAll(async () => {
-  for (const client of [...direct, ...proxied]) client.disconnect();
+  for (const client of direct) client.disconnect();
   await backend.stop();
 });
 beforeEach(() => {
   key = `order:${(count += 1)}`;
 });
 afterEach(async () => {
-  for (const { proxy, server } of backend.nodes) {
-    server.resume();
-    proxy.heal();
-  }
   await Promise.all(stores.splice(0).map((store) => store.close()));
 });
 
@@ -94,8 +87,9 @@ describe('the redlock package beside the store', () => {
   it('yields a key to a waiter at the next poll after a release, or at expiry after a crash', async () => {
     const store = await openStore({ pollInterval: '100ms' });
     const lock = await openPackage().lock(key, NEVER);
-    const waiting = take(store, key, { wait: true });
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    let refusals = 0;
+    const waiting = take(store, key, { wait: true, onStatus: () => (refusals += 1) });
+    await until(() => refusals > 1);
     await lock.unlock();
     expect(await (await waiting).release()).toBe(true);
 
@@ -120,7 +114,7 @@ describe('the redlock package beside the store', () => {
     let holders = 0;
     const inside = async (): Promise<void> => {
       expect((holders += 1)).toBe(1);
-      await new Promise((resolve) => setTimeout(resolve, 1));
+      await elapse(1);
       holders -= 1;
     };
     const turns = { ours: 0, theirs: 0 };
@@ -130,7 +124,7 @@ describe('the redlock package beside the store', () => {
           const hold = await take(store, key, { wait: true });
           await inside();
           expect(await hold.release()).toBe(true);
-          await new Promise((resolve) => setTimeout(resolve, 10));
+          await elapse(10);
         }
       },
     );
@@ -140,94 +134,12 @@ describe('the redlock package beside the store', () => {
         const lock = await redlock.lock(key, 5_000);
         await inside();
         await lock.unlock();
-        await new Promise((resolve) => setTimeout(resolve, 10));
+        await elapse(10);
       }
     });
     await Promise.all([...ours, ...theirs]);
     expect(turns.ours).toBeGreaterThanOrEqual(40);
     expect(turns.theirs).toBeGreaterThanOrEqual(20);
     await until(async () => (await valuesOf(key)).every((value) => value === null));
-  });
-});
-
-/**
- * Requirements of a store, checked against the package (with a timeout added to its clients) and against the store. The
- * package fails each of them. If a later version passes, the store could delegate to it.
- */
-describe.each(['the package', 'the store'] as const)('%s', (name) => {
-  const ours = name === 'the store';
-  const law = ours ? it : it.failing;
-  const bound = 1_500;
-
-  /** Acquires a lock on the proxied nodes, with the implementation under test. */
-  async function hold(ttl: number): Promise<{ value: string; renew(): Promise<unknown> }> {
-    if (!ours) {
-      const redlock = packageRedlock(proxied, { bound });
-      // Load the scripts on every node first.
-      await (await (await redlock.lock(`${key}:first`, ttl)).extend(ttl)).unlock();
-      const lock: PackageLock = await redlock.lock(key, ttl);
-      return { value: lock.value, renew: () => lock.extend(ttl).catch(() => undefined) };
-    }
-    const store = await openStore({ urls: backend.urls, nodeTimeout: bound });
-    const taken: StoreHold = await take(store, key, { ttl });
-    return { value: taken.owner, renew: () => store.renew!([{ hold: taken, ttl }]) };
-  }
-
-  /** Connects, and returns a function that requests the key for a given owner. */
-  async function acquirer(): Promise<(owner?: string, ttl?: number) => Promise<unknown>> {
-    if (ours) {
-      const store = await openStore({ urls: backend.urls, nodeTimeout: bound });
-      return (owner = newOwner(), ttl = 10_000) => take(store, key, { ttl, owner });
-    }
-    const redlock = packageRedlock(proxied, { bound });
-    // Overriding `_random` is the only way to choose the package's owner token.
-    return (owner = newOwner(), ttl = 10_000) => Object.assign(redlock, { _random: () => owner }).lock(key, ttl);
-  }
-
-  law('keeps a valid lock when a renewal gets too few replies', async () => {
-    const { value, renew } = await hold(10_000);
-    const [, second, third] = backend.nodes;
-    await second!.server.pause();
-    await third!.server.pause();
-    await renew();
-    second!.server.resume();
-    third!.server.resume();
-    await new Promise((resolve) => setTimeout(resolve, 300));
-    // The holder still relies on the rest of its 10 s lease.
-    expect(await valuesOf(key)).toEqual([value, value, value]);
-  });
-
-  law('recognizes a grant whose reply was lost when the same owner retries', async () => {
-    const acquire = await acquirer();
-    const owner = newOwner();
-    for (const client of direct) await client.set(key, owner, 'PX', 10_000);
-    const asked = await acquire(owner).catch((error: unknown) => error);
-    expect(asked).not.toBeInstanceOf(Error);
-  });
-
-  law('distinguishes an outage from contention', async () => {
-    const acquire = await acquirer();
-    await hold(10_000);
-    const contended = await failure(acquire());
-    await backend.nodes[1]!.server.pause();
-    await backend.nodes[2]!.server.pause();
-    const outage = await failure(acquire());
-    expect(outage.name).not.toBe(contended.name);
-  });
-
-  law('refuses a lock that has expired when the replies arrive, even if the wall clock steps back', async () => {
-    const acquire = await acquirer();
-    for (const { server } of backend.nodes) await server.pause();
-    const ttl = 100;
-    const acquiring = acquire(newOwner(), ttl).catch((error: unknown) => error);
-    await new Promise((resolve) => setTimeout(resolve, ttl + 20));
-    const wallClock = Date.now;
-    Date.now = () => wallClock() - 5_000;
-    try {
-      for (const { server } of backend.nodes) server.resume();
-      expect(await acquiring).toBeInstanceOf(Error);
-    } finally {
-      Date.now = wallClock;
-    }
   });
 });

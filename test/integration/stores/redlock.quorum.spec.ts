@@ -12,9 +12,11 @@ import {
   nodeFaults,
   outcomeOf,
   RedlockFixture,
+  untilAllVote,
 } from '../../support/stores/redis/redlock-fixture.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { until } from '../../support/time.js';
+import { nextTurn, until } from '../../support/time.js';
+import { faultSeed, SeededRandom } from '../../support/workers/seeded-random.js';
 
 const fixture = new RedlockFixture();
 afterEach(async () => {
@@ -36,10 +38,9 @@ async function works(a: LockStore, b: LockStore, key: string): Promise<void> {
   expect(refused.value).toMatchObject({ acquired: false });
   const asked = request(key, { wait: true });
   const waiting = outcomeOf(b.acquire(asked));
-  await until(() => asked.statuses.length > 0);
+  // A waiter retries once it has subscribed. After that, only a message wakes it.
+  await until(() => asked.statuses.length > 1);
   expect(asked.statuses).toEqual(asked.statuses.map(() => expect.objectContaining({ kind: 'contended' })));
-  // The waiter has subscribed by now.
-  await sleep(100);
   const released = await outcomeOf(hold.release());
   expect(released).toMatchObject({ value: true });
   const next = await outcomeOf(waiting);
@@ -67,13 +68,7 @@ describe.each([
     const peeks = backend.nodes.map((node) => fixture.peek(node));
     // Votes that the nodes granted before or during the fault are withdrawn.
     await Promise.all(['before', 'away-0', 'away-1', 'away-2'].map((key) => allFree(peeks, `lock::${key}`)));
-    await until(async () => {
-      const hold = await take(a, 'after');
-      await sleep(20);
-      const votes = await Promise.all(peeks.map((client) => client.exists('lock::after')));
-      await hold.release();
-      return votes.every((vote) => vote === 1);
-    });
+    await untilAllVote(a, peeks);
   });
 
   it.each(faults)('are unavailable with a majority %s, and recover', async (name) => {
@@ -93,7 +88,7 @@ describe.each([
     }
     // The key is held, but without a quorum the store must report an outage rather than contention.
     expect((await outcomeOf(other.acquire('held', { wait: 0 }))).error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     await each(gone, fault.end);
     const again = await outcomeOf(engine.acquire('other', { wait: 10_000 }));
     expect(again.error).toBeUndefined();
@@ -113,14 +108,7 @@ it('starts with a minority down, and uses those nodes once they are up', async (
   ]);
   await (await take(store!, 'without')).release();
   await third.server.run();
-  const peek = fixture.peek(third);
-  await until(async () => {
-    const hold = await take(store!, 'with');
-    await sleep(20);
-    const votes = await peek.exists('lock::with');
-    await hold.release();
-    return votes === 1;
-  });
+  await untilAllVote(store!, [fixture.peek(third)]);
 });
 
 it('warns about a read-only node, and not when all nodes can vote', async () => {
@@ -195,8 +183,8 @@ describe('unconfirmed votes', () => {
     const peek = fixture.peek(third);
     const calls = async (): Promise<number> =>
       Number(/cmdstat_evalsha:calls=(\d+)/.exec(await peek.info('commandstats'))?.[1]);
-    await (await take(store, 'first')).release();
-    await sleep(50);
+    await untilAllVote(store, [peek]);
+    await until(async () => (await peek.keys('lock::*')).length === 0);
     const before = await calls();
     await third.server.pause();
     for (let index = 0; index < 200; index += 1) await (await take(store, `key-${index}`)).release();
@@ -249,8 +237,10 @@ describe('the validity of a lock', () => {
     const store = await fixture.open({ urls: backend.urls, nodeTimeout: '5s' });
     const slowly = async <T>(ask: () => Promise<T>): Promise<{ asked: number; reply: T }> => {
       await each(backend.nodes, ({ server }) => server.pause());
-      const asked = performance.now();
       const reply = ask();
+      // Read after the request has started, so that a stall cannot make the bound too early.
+      await nextTurn();
+      const asked = performance.now();
       await sleep(400);
       await each(backend.nodes, ({ server }) => server.resume());
       return { asked, reply: await reply };
@@ -270,6 +260,18 @@ describe('the validity of a lock', () => {
     const { error } = await asked;
     expect(error).toMatchObject({ code: 'LOCK_STORE' });
     await each(backend.nodes, ({ server }) => server.resume());
+  });
+
+  it('continues when a renewal gets too few replies', async () => {
+    const backend = await fixture.backend(3);
+    const store = await fixture.open({ urls: backend.urls });
+    const hold = await take(store, 'k', { ttl: NEVER });
+    const majority = backend.nodes.slice(1);
+    await each(majority, ({ server }) => server.pause());
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['unknown']);
+    await each(majority, ({ server }) => server.resume());
+    await until(() => store.inspect('k').then(Boolean, () => false));
+    expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['renewed']);
   });
 
   it('is not shortened for its holder by a renewal that only some nodes have received', async () => {
@@ -346,30 +348,29 @@ it('never grants a key twice under random faults of a minority and of the connec
   const engines = await Promise.all([1, 2, 3, 4].map(() => fixture.engine(options)));
   const keys = ['a', 'b'];
   const holders = new Map<string, { until: number }>();
-  const counts = { holds: 0, lost: 0, failed: 0 };
+  const seed = faultSeed();
+  // The number of holds depends on timing, and must not change the sequence of faults.
+  const [faultTimes, holdTimes] = [new SeededRandom(seed), new SeededRandom(seed + 1)];
+  let holds = 0;
   const overlaps: string[] = [];
   let over = false;
   const work = engines.flatMap((engine) =>
     [...keys, ...keys].map(async (key) => {
       while (!over) {
         const { value: hold } = await outcomeOf(engine.acquire(key, { ttl: 1_000, wait: 3_000 }));
-        if (hold === undefined) {
-          counts.failed += 1;
-          continue;
-        }
-        if (hold.held) {
-          counts.holds += 1;
+        if (hold === undefined) continue;
+        if (hold.checkHeld()) {
+          holds += 1;
           // All contenders share this process, so none runs between reading the clock and checking the holders.
           const before = holders.get(key);
           if (before !== undefined && before.until > performance.now()) overlaps.push(key);
           const self = { until: performance.now() + hold.remaining() };
           holders.set(key, self);
-          const end = performance.now() + Math.random() * 10;
-          while (performance.now() < end && hold.held) {
+          const end = performance.now() + holdTimes.between(0, 10);
+          while (performance.now() < end && hold.checkHeld()) {
             self.until = performance.now() + hold.remaining();
             await sleep(1);
           }
-          if (!hold.held) counts.lost += 1;
           if (holders.get(key) === self) holders.delete(key);
         }
         await outcomeOf(hold.release());
@@ -381,14 +382,14 @@ it('never grants a key twice under random faults of a minority and of the connec
     const node = backend.nodes[round % 3]!;
     const [, fault] = faults[round % faults.length]!;
     await fault.begin(node);
-    await sleep(150 + Math.random() * 300);
+    await sleep(faultTimes.between(150, 450));
     if (round % 3 === 0) node.proxy.cut({ refuse: false });
     await fault.end(node);
-    await sleep(Math.random() * 200);
+    await sleep(faultTimes.between(0, 200));
   }
-  await until(() => counts.holds > 200).finally(() => (over = true));
+  await until(() => holds > 200).finally(() => (over = true));
   await Promise.all(work);
-  expect(overlaps).toEqual([]);
+  expect({ seed, overlaps }).toEqual({ seed, overlaps: [] });
 }, 60_000);
 
 describe('a server that is in the list twice', () => {
@@ -411,15 +412,9 @@ describe('a server that is in the list twice', () => {
     second.cut();
     const store = await fixture.open({ urls: [...backend.urls, `redis://127.0.0.1:${second.port}`] });
     second.heal();
-    await until(async () => {
-      const hold = await take(store, 'k');
-      await hold.release();
-      return second.connections > 0;
-    });
-    await sleep(1_000);
     other!.proxy.cut();
-    await take(store, 'warm').catch(() => undefined);
-    await until(async () => Boolean((await outcomeOf(store.acquire(request('k')))).error));
+    // Requests repeat the start-up check of the second address, which identifies the server.
+    await until(async () => String((await outcomeOf(store.inspect('k'))).error).includes('are the same server'));
     expect((await outcomeOf(store.acquire(request('k')))).error).toMatchObject({ code: 'LOCK_STORE' });
   });
 });
@@ -441,8 +436,9 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('c
     await backend.nodes[2]!.server.pause();
     await hold.release();
     const next = await take(store, 'k');
-    const waiting = take(store, 'k', { wait: true });
-    await sleep(300);
+    let refusals = 0;
+    const waiting = take(store, 'k', { wait: true, onStatus: () => (refusals += 1) });
+    await until(() => refusals > 1);
     backend.nodes[2]!.server.resume();
     await next.release();
     await (await waiting).release();
@@ -461,19 +457,18 @@ describe('release messages', () => {
     const options = { urls: backend.urls, pollInterval: NEVER };
     // The store reports a brief outage and does not retry; that is the engine's job.
     const [a, b] = await Promise.all([fixture.open(options), fixture.engine(options)]);
-    const peek = fixture.peek(backend.nodes[0]!);
-    const channels = async (): Promise<number> => ((await peek.pubsub('CHANNELS', '*')) as unknown[]).length;
-    expect(await channels()).toBe(0);
+    const peeks = backend.nodes.map((node) => fixture.peek(node));
+    const channels = async () => (await Promise.all(peeks.map((peek) => peek.pubsub('CHANNELS', '*')))).flat().length;
+    await until(async () => (await channels()) === 0);
     const hold = await take(a, 'k', { ttl: NEVER });
     const waiting = b.acquire('k', { wait: NEVER });
-    await until(async () => (await channels()) === 1);
-    const subscriptions = async (): Promise<number> =>
-      Number(/cmdstat_subscribe:calls=(\d+)/.exec(await peek.info('commandstats'))?.[1]);
-    const before = await subscriptions();
+    await until(async () => (await channels()) === peeks.length);
+    for (const peek of peeks) await peek.config('RESETSTAT');
     backend.nodes.forEach(({ proxy }) => proxy.cut({ refuse: false }));
-    await until(async () => (await subscriptions()) > before && (await channels()) === 1);
-    await sleep(200);
-    await until(async () => Boolean((await outcomeOf(hold.release())).value));
+    for (const peek of peeks) await until(async () => (await peek.info('commandstats')).includes('cmdstat_subscribe'));
+    await until(async () => (await channels()) === peeks.length);
+    await until(() => a.inspect('k').then(Boolean, () => false));
+    expect(await hold.release()).toBe(true);
     const next = await waiting;
     expect(await next.release()).toBe(true);
     await until(async () => (await channels()) === 0);

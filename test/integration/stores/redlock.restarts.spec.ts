@@ -1,8 +1,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import type { Redis } from 'ioredis';
-import type { LockStore } from '../../../lib/core/contract/index.js';
 import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
-import { allFree, RedlockFixture } from '../../support/stores/redis/redlock-fixture.js';
+import { allFree, RedlockFixture, untilAllVote } from '../../support/stores/redis/redlock-fixture.js';
 import { Gate, until } from '../../support/time.js';
 
 const NAME = 'lock::key';
@@ -11,16 +10,6 @@ const fixture = new RedlockFixture();
 afterEach(async () => {
   expect(await fixture.end()).toEqual([]);
 });
-
-/** A store opens with a majority, and the remaining nodes join later. */
-async function untilAllVote(store: LockStore, peeks: readonly Redis[]): Promise<void> {
-  await until(async () => {
-    const hold = await take(store, 'joined');
-    const votes = await Promise.all(peeks.map((peek) => peek.exists('lock::joined')));
-    await hold.release();
-    return !votes.includes(0);
-  });
-}
 
 it('a lock survives when the nodes restart one at a time without their data', async () => {
   const { nodes, urls } = await fixture.backend(3);
@@ -34,8 +23,8 @@ it('a lock survives when the nodes restart one at a time without their data', as
     await untilAllVote(holder.store, peeks);
     // The first renewal retakes the vote, and has ended when the second begins.
     renewals.mockClear();
-    await until(() => !hold.held || renewals.mock.calls.length >= 2);
-    expect({ index, held: hold.held }).toEqual({ index, held: true });
+    await until(() => !hold.checkHeld() || renewals.mock.calls.length >= 2);
+    expect({ index, held: hold.checkHeld() }).toEqual({ index, held: true });
   }
   await expect(other.acquire('key', { wait: 0 })).rejects.toMatchObject({ key: 'key', holder: 'test' });
   expect(await hold.release()).toBe(true);

@@ -3,6 +3,7 @@ import type { LockStore } from '../../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../../lib/stores/redis/redlock/index.js';
 import { TestEngine } from '../../test-engine.js';
 import { until } from '../../time.js';
+import { take } from './redis-requests.js';
 import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
 
 /** In ms: survives a stall of one second. */
@@ -84,6 +85,16 @@ export function outcomeOf<T>(promise: Promise<T>): Promise<Outcome<T>> {
     (value) => ({ value }),
     (error: unknown) => ({ error: error as Error }),
   );
+}
+
+/** Waits until each of the nodes votes. A store opens with a majority, and the remaining nodes join later. */
+export async function untilAllVote(store: LockStore, peeks: readonly Redis[]): Promise<void> {
+  await until(async () => {
+    const hold = await take(store, 'joined');
+    const votes = await Promise.all(peeks.map((peek) => peek.exists('lock::joined')));
+    await hold.release();
+    return !votes.includes(0);
+  });
 }
 
 /** Waits until no node has a vote for the name. */
