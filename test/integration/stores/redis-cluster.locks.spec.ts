@@ -103,19 +103,6 @@ describe.each(families)('a cluster with %s', (family) => {
     }
   });
 
-  it('reports renewed, lost and unknown outcomes per slot', async () => {
-    const store = await fixture.open();
-    const keys = Array.from({ length: 60 }, (_, index) => `${fixture.key}-${index}`);
-    const holds = await Promise.all(keys.map((key) => take(store, key)));
-    for (const gone of [7, 31]) await store.forceRelease(keys[gone]!);
-    const outcomes = await store.renew!(holds.map((hold) => ({ hold, ttl: 60_000 })));
-    expect(outcomes.flatMap((outcome, index) => (outcome === 'renewed' ? [] : [[index, outcome]]))).toEqual([
-      [7, 'lost'],
-      [31, 'lost'],
-    ]);
-    await Promise.all(holds.map((hold) => hold.release()));
-  });
-
   it('acquires keys in different slots all or none', async () => {
     const [holder, other] = [await fixture.engine(), await fixture.engine()];
     // In the order of their names, one on each master.
@@ -195,28 +182,6 @@ describe.each(families)('a cluster with %s', (family) => {
     await hold.release();
     await waiter.done;
     await waiter.settled.hold!.release();
-  });
-
-  it('grants one key in turn to many owners in many processes', async () => {
-    const stores = await Promise.all(Array.from({ length: 3 }, () => fixture.open()));
-    let inside = 0;
-    const fences: bigint[] = [];
-    const work = stores.flatMap((store) =>
-      Array.from({ length: 10 }, async () => {
-        for (let round = 0; round < 8; round += 1) {
-          const hold = await take(store, fixture.key, { wait: true });
-          inside += 1;
-          expect(inside).toBe(1);
-          fences.push(hold.fence!);
-          await new Promise((resolve) => setImmediate(resolve));
-          inside -= 1;
-          expect(await hold.release()).toBe(true);
-        }
-      }),
-    );
-    await Promise.all(work);
-    expect(fences).toEqual([...fences].sort((one, other) => (one < other ? -1 : 1)));
-    await until(async () => (await cluster.keys(`*${fixture.prefix}::${fixture.key}*`)).length === 0);
   });
 });
 

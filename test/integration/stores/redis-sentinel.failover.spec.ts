@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { NEVER } from '../../support/stores/redis/redis-requests.js';
 import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
@@ -45,7 +44,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
       const left = async (): Promise<number> => Number(await ask(promoted.server.port, 'PTTL', `{lock::${key}}`));
       const before = await left();
       await until(async () => (await left()) > before);
-      expect(hold.held).toBe(true);
+      expect(hold.checkHeld()).toBe(true);
       // The other client may find the new master a little later.
       await until(() => b.store.inspect(key).then(Boolean, () => false));
       await expect(b.acquire(key, { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
@@ -74,8 +73,10 @@ describe.each(families)('%s: a master that is killed', (family) => {
       await until(async () => (await fixture.listening(promoted)) === 3, FAILOVER);
       for (const process of [a, b, c])
         await until(async () => (await fixture.tryOnce(process, 'x')).token !== undefined, FAILOVER);
-      // After a failed attempt, a waiter pauses for half a second, and would be skipped in the meantime.
-      await sleep(2_000);
+      // The first waiter's entry may have expired during the failover. A poll on the new master renews it.
+      const firstEntry = () => ask(promoted.server.port, 'LINDEX', `{lock::${key}}:queue`, '0');
+      const replicated = await firstEntry();
+      await until(async () => (await firstEntry()) !== replicated);
       expect(await hold.release()).toBe(true);
       const first = await Promise.race([waiting, last]);
       expect(await first.release()).toBe(true);
@@ -108,7 +109,7 @@ describe.each(families)('%s: a master that is killed', (family) => {
       await set.alert();
       await set.promoted(old);
       const next = await waiting;
-      expect(next.held).toBe(true);
+      expect(next.checkHeld()).toBe(true);
       await next.release();
     },
     4 * FAILOVER,
@@ -128,19 +129,17 @@ describe.each(families)('%s: a master that is killed', (family) => {
       await set.alert();
       let successor: RedisSentinelNode | undefined;
       const replaced = set.promoted(old).then((node) => (successor = node));
-      const deadline = performance.now() + FAILOVER;
-      for (let each = 0; ; each += 1) {
-        expect(performance.now()).toBeLessThan(deadline);
-        const { token, error } = await fixture.tryOnce(process, `${key}-${each % 3}`);
+      let attempts = 0;
+      await until(async () => {
+        const { token, error } = await fixture.tryOnce(process, `${key}-${(attempts += 1) % 3}`);
         if (token !== undefined) {
           expect(token > last).toBe(true);
           last = token;
-          if (successor) break;
         } else {
           expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', retryable: true, cause: { retryable: true } });
         }
-        await sleep(20);
-      }
+        return token !== undefined && successor !== undefined;
+      }, 2 * FAILOVER);
       await replaced;
       const hold = await process.acquire(key);
       expect(await fixture.valueOn(successor!, key)).toContain(':');

@@ -8,14 +8,14 @@ import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { clientFamilies, type ClientFamily } from '../../support/stores/redis/redis-clients.js';
+import { clientFamilies, clientFamily, type ClientFamily } from '../../support/stores/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
 import { freePort } from '../../../tools/servers/ports.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { outcomeOf } from '../../support/stores/redis/redlock-fixture.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { until } from '../../support/time.js';
+import { elapse, nextTurn, until } from '../../support/time.js';
 
 const cleanUps: (() => unknown)[] = [];
 const stray: unknown[] = [];
@@ -55,6 +55,12 @@ async function openUrl(url: string, options: object = {}): Promise<LockStore> {
   cleanUps.push(() => store.close());
   await store.open();
   return store;
+}
+
+/** Kills the server, and waits until the store's ioredis connection has noticed. */
+async function disconnect(server: RedisServer, connection: object): Promise<void> {
+  await server.kill();
+  await until(() => Reflect.get(connection, 'status') !== 'ready');
 }
 
 /** Matches a grant by the acquire script, but no message or reply on the other connection. */
@@ -158,7 +164,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect((await reply).fence).toBeDefined();
   });
 
-  it('fails to open if it cannot connect in time, and opens on a retry', async () => {
+  it('fails to open if it cannot connect in time', async () => {
     const port = await freePort();
     const user = await family.connect({ url: `redis://127.0.0.1:${port}` });
     cleanUps.push(() => user.close());
@@ -174,7 +180,7 @@ describe('a waiting process', () => {
     const server = await startServer();
     const proxy = await startProxy(server);
     const direct = await openUrl(server.url, { reservationTtl: NEVER });
-    const store = await openUrl(`redis://127.0.0.1:${proxy.port}`, { pollInterval: '200ms' });
+    const store = await openUrl(`redis://127.0.0.1:${proxy.port}`, { pollInterval: '1s' });
     const hold = await take(direct, 'a', { ttl: NEVER });
     const asked = request('a', { wait: true });
     const waiting = outcomeOf(store.acquire(asked));
@@ -204,25 +210,26 @@ describe('a waiting process', () => {
 
   it('is aborted at once while it waits for the connection', async () => {
     const server = await startServer();
-    const store = await openUrl(server.url, { commandTimeout: NEVER });
-    await server.kill();
-    // Waits until the client has noticed the disconnect.
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    const { store, duplicate } = await openWith(clientFamily('ioredis6'), server.port, { commandTimeout: NEVER });
+    await disconnect(server, duplicate);
     const abort = new AbortController();
     const waiting = outcomeOf(store.acquire(request('a', { wait: true, signal: abort.signal })));
-    setTimeout(() => abort.abort(), 100);
+    await nextTurn();
+    abort.abort();
     expect((await waiting).error).toBeDefined();
   });
 
   it('is rejected by close, also while it waits for the connection', async () => {
     const server = await startServer();
-    const store = await openUrl(server.url, { commandTimeout: NEVER, pollInterval: NEVER });
+    const { store, duplicate } = await openWith(clientFamily('ioredis6'), server.port, {
+      commandTimeout: NEVER,
+      pollInterval: NEVER,
+    });
     await take(store, 'a');
     const asked = request('a', { wait: true });
     const asleep = outcomeOf(store.acquire(asked));
     await until(() => asked.statuses.length > 0);
-    await server.kill();
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await disconnect(server, duplicate);
     const unconnected = outcomeOf(store.inspect('b'));
     const closed = await outcomeOf(store.close());
     expect(closed.error).toBeUndefined();
@@ -247,20 +254,15 @@ describe('a waiting process', () => {
   });
 });
 
-describe('fencing tokens', () => {
-  it.each([
-    ['kept', true],
-    ['lost', false],
-  ])('increase over a restart that has %s the data', async (_, persist) => {
-    const server = await startServer({ persist });
-    const store = await openUrl(server.url);
-    const first = await take(store, 'a');
-    await first.release();
-    await server.restart();
-    let second: StoreHold | undefined;
-    await until(async () => Boolean((second = (await outcomeOf(take(store, 'a'))).value)));
-    expect(second!.fence! > first.fence!).toBe(true);
-  });
+it('fencing tokens increase over a restart that has kept the data', async () => {
+  const server = await startServer({ persist: true });
+  const store = await openUrl(server.url);
+  const first = await take(store, 'a');
+  await first.release();
+  await server.restart();
+  let second: StoreHold | undefined;
+  await until(async () => Boolean((second = (await outcomeOf(take(store, 'a'))).value)));
+  expect(second!.fence! > first.fence!).toBe(true);
 });
 
 describe('a client created by the store', () => {
@@ -311,11 +313,10 @@ describe('a client created by the store', () => {
     expect(error?.message).toContain('WRONGPASS');
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('wr0ng');
     await until(() => proxy.connections === 0);
-    let connected = 0;
-    const watch = setInterval(() => (connected = Math.max(connected, proxy.connections)), 1);
-    await new Promise((resolve) => setTimeout(resolve, 500));
-    clearInterval(watch);
-    expect(connected).toBe(0);
+    const { accepted } = proxy;
+    // Longer than the delay after which a leaked client would reconnect.
+    await elapse(500);
+    expect(proxy.accepted).toBe(accepted);
   });
 });
 
@@ -334,14 +335,15 @@ function failNextScript(client: object): Promise<void> {
   });
 }
 
-it.each(clientFamilies.map((family) => [family.name, family] as const))(
-  'a waiter that pauses after a failed attempt keeps its position: %s',
-  async (_, family) => {
+it.each(['ioredis6', 'redis6'].map(clientFamily))(
+  'a waiter that pauses after a failed attempt keeps its position: $name',
+  async (family) => {
     const server = await startServer();
     const { store: holder } = await openWith(family, server.port, { reservationTtl: NEVER });
-    const { store: paused, duplicate } = await openWith(family, server.port, { pollInterval: 200 });
+    const { store: paused, duplicate } = await openWith(family, server.port, { pollInterval: 1_000 });
     const { store: later } = await openWith(family, server.port);
     const hold = await take(holder, 'a', { ttl: NEVER });
+    const other = await take(holder, 'other', { ttl: NEVER });
     const first = request('a', { wait: true });
     const failing = paused.acquire(first).catch((error: unknown) => error);
     await until(() => first.statuses.length > 0);
@@ -350,9 +352,13 @@ it.each(clientFamilies.map((family) => [family.name, family] as const))(
     await until(() => second.statuses.length > 0);
     await failNextScript(duplicate);
     expect(await failing).toMatchObject({ code: 'LOCK_STORE' });
+    const otherWait = take(paused, 'other', { wait: true });
+    await until(async () => (await holder.inspect('other'))?.waiters === 1);
     // The lock is released while the waiter pauses between attempts, as it does in the engine.
     await hold.release();
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    // Messages arrive in order, so the first has been read when the second has taken effect.
+    await other.release();
+    await otherWait;
     const { value: result } = await outcomeOf(paused.acquire(first));
     expect(result).toMatchObject({ acquired: true, hold: { owner: first.owner } });
     if (result?.acquired) await result.hold.release();

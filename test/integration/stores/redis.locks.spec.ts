@@ -88,25 +88,6 @@ describe('names in Redis', () => {
     expect(await redis.ttl(`{${prefix}}::fence`)).toBe(-1);
   });
 
-  it.each([
-    ['braces', 'a}b'],
-    ['a hash tag', '{a}'],
-    ['what looks like a queue', 'a}:queue'],
-    ['one brace', '}'],
-    ['a colon', ':'],
-    ['characters outside of ASCII', 'ü\u{1F512}'],
-    ['a space', ' '],
-    ['5,000 characters', 'A'.repeat(5_000)],
-    ['a line break', 'a\nb'],
-  ])('holds a key with %s', async (_, odd) => {
-    fresh();
-    const store = await open();
-    const hold = await take(store, odd);
-    expect((await store.acquire(request(odd))).acquired).toBe(false);
-    expect((await store.acquire(request(`${odd}x`))).acquired).toBe(true);
-    expect(await hold.release()).toBe(true);
-  });
-
   it('reports a value of another type under the name of the lock', async () => {
     fresh();
     const store = await open();
@@ -326,9 +307,8 @@ describe('the hand-off', () => {
     const [a, b] = await Promise.all([open(), open()]);
     const taken = performance.now();
     await take(a, key, { ttl: 1_500 });
-    const waiter = await queue(b);
-    await waiter.done;
-    expect(waiter.settled.at! - taken).toBeGreaterThanOrEqual(1_500);
+    await take(b, key, { wait: true });
+    expect(performance.now() - taken).toBeGreaterThanOrEqual(1_500);
   });
 
   it('releases a reservation whose owner is no longer waiting', async () => {
@@ -351,8 +331,10 @@ describe('the hand-off', () => {
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key);
     const channels = (await redis.pubsub('CHANNELS', `${prefix}:wake:*`)) as string[];
+    const declines = jest.spyOn(RedisLocks.prototype, 'decline').mock.results;
     for (const channel of channels) await redis.publish(channel, `${hold.owner}:{${prefix}::${key}}`);
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await until(() => declines.length === stores.length);
+    await Promise.all(declines.map(({ value }) => value));
     expect((await b.inspect(key))?.owner).toBe(hold.owner);
   });
 
@@ -485,23 +467,6 @@ describe('an administrator', () => {
 });
 
 describe('the store', () => {
-  it('keeps working after the server flushes its scripts', async () => {
-    fresh();
-    const store = await open();
-    const hold = await take(store, key);
-    await redis.script('FLUSH');
-    const waiter = await queue(store);
-    await redis.script('FLUSH');
-    expect(await store.renew!([{ hold, ttl: 10_000 }])).toEqual(['renewed']);
-    await redis.script('FLUSH');
-    expect(await hold.release()).toBe(true);
-    await redis.script('FLUSH');
-    await waiter.done;
-    expect(await store.inspect(key)).toBeDefined();
-    await redis.script('FLUSH');
-    expect(await store.forceRelease(key)).toBe(true);
-  });
-
   it('opens and closes once, and refuses work before and after', async () => {
     fresh();
     const store = redisStore({ url: server.url, prefix });

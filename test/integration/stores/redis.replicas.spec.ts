@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
@@ -59,7 +58,7 @@ describe('a master with a replica', () => {
     master = await start('--repl-diskless-sync-delay', '0');
     replica = await start('--replicaof', '127.0.0.1', String(master.port));
     const admin = await (clientFamilies[0] as ClientFamily).connect({ url: master.url });
-    while (Number(await admin.send('WAIT', '1', '100')) < 1) await sleep(20);
+    await until(async () => Number(await admin.send('WAIT', '1', '100')) >= 1);
     admin.close();
   });
 

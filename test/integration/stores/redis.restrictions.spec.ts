@@ -1,5 +1,4 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { EXCLUSIVE, SHARED, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
@@ -240,7 +239,8 @@ describe('notifications that fail', () => {
     await dying.close();
     // A crash leaves the entry behind. Its reservation would last for ever.
     await admin.send('LPUSH', name, newOwner() + entry.slice(32));
-    await sleep(150);
+    const expiry = Number(entry.split(':')[2]);
+    await until(() => Date.now() > expiry);
     await hold.release();
     await granted;
   });

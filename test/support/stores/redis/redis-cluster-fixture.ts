@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { LockStore, StoreHold } from '../../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/store/index.js';
 import { EngineProcess } from '../../../../lib/testing/conformance/engine-process.js';
 import { clusterClients, type ClusterFamily } from './redis-cluster-clients.js';
 import { RedisCluster } from '../../../../tools/servers/redis/redis-cluster.js';
+import { until } from '../../time.js';
 import { request } from './redis-requests.js';
 
 let count = 0;
@@ -75,7 +75,7 @@ export class RedisClusterFixture {
       },
     );
     this.#cleanUps.push(() => abort.abort());
-    while (asked.statuses.length === 0 && settled.error === undefined) await sleep(2);
+    await until(() => asked.statuses.length > 0 || settled.error !== undefined);
     return { owner: asked.owner, settled, done, abort: () => abort.abort() };
   }
 
