@@ -16,7 +16,6 @@ import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
-import { elapse } from '../../support/time.js';
 
 const cleanUps = useCleanUps();
 const servers = await Promise.all([PostgresServer.start(), MysqlServer.start(), RedisServer.start()]);
@@ -107,12 +106,13 @@ describe.each([
   });
 
   it('ends a call when its wait does, and leaves its key free', async () => {
-    const idempotency = await start(create(server.url, 30_000));
+    // The command timeout outlasts the test.
+    const idempotency = await start(create(server.url, 600_000));
     const [key, body] = [randomUUID(), jest.fn()];
     await server.pause();
     cleanUps.push(() => server.resume());
     const call = idempotency.run(key, { wait: 100, lockTtl: '1h' }, body).catch(codeOf);
-    expect(await Promise.race([call, elapse(1_000, 'waiting')])).toBe('LOCK_UNAVAILABLE');
+    expect(await call).toBe('LOCK_UNAVAILABLE');
     server.resume();
     expect(await idempotency.run(key, () => 'next')).toBe('next');
     expect(body).not.toHaveBeenCalled();

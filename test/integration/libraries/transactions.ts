@@ -1,7 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
   lockInTransaction,
@@ -70,7 +69,7 @@ export function concurrentTransactions(
       const once = (retain: number, during = async () => {}) =>
         transaction((tx) => onceInTransaction(tx, `old:${id}`, { retain }, during));
       const [column, now] = dialect === 'postgres' ? ['key', 'now()'] : ['record_key', 'UTC_TIMESTAMP(6)'];
-      const text = `DELETE FROM ${table('distributed_lock_once')} WHERE ${column} = 'old:${id}' AND expires_at < ${now}`;
+      const expired = `FROM ${table('distributed_lock_once')} WHERE ${column} = 'old:${id}' AND expires_at < ${now}`;
       let deleted: Promise<unknown> | undefined;
       let settled = false;
       const running =
@@ -80,9 +79,9 @@ export function concurrentTransactions(
       const untilDeleteArrives = () =>
         until(async () => settled || (await transaction((_, sql) => sql(running))).length > 0);
       await once(1);
-      await sleep(20);
+      await until(async () => (await transaction((_, sql) => sql(`SELECT 1 AS found ${expired}`))).length > 0);
       const second = await once(60_000, async () => {
-        deleted = transaction((_, sql) => sql(text)).finally(() => (settled = true));
+        deleted = transaction((_, sql) => sql(`DELETE ${expired}`)).finally(() => (settled = true));
         await untilDeleteArrives();
       });
       await deleted;

@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
+import { EtcdWatches } from '../../../lib/stores/coordination/etcd/etcd-watches.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { request, take } from '../../support/stores/redis/redis-requests.js';
@@ -58,10 +59,16 @@ async function startWithLogins(): Promise<{ server: EtcdServer; root: Etcd3 }> {
 /** Resolves only if a watch wakes the waiter, because the stores practically never poll. */
 async function handOver(from: EtcdLockStore, to: EtcdLockStore): Promise<void> {
   const hold = await take(from, key, { ttl: 30_000 });
-  const waiting = take(to, key, { wait: true, ttl: 30_000 });
-  await until(async () => (await from.inspect(key))?.waiters === 1);
-  // A waiter reads again when its watch starts. The release must come later to depend on the watch.
-  await sleep(200);
+  let reads = 0;
+  const onStatus = (): void => {
+    if ((reads += 1) > 1) return;
+    // With an outdated revision, the waiter reads again when its watch has started.
+    jest.spyOn(EtcdWatches.prototype, 'add').mockImplementationOnce(function (this: EtcdWatches, name, seen, notify) {
+      return this.add(name, seen - 1n, notify);
+    });
+  };
+  const waiting = take(to, key, { wait: true, ttl: 30_000, onStatus });
+  await until(() => reads > 1);
   expect(await hold.release()).toBe(true);
   expect(await (await waiting).release()).toBe(true);
 }

@@ -20,8 +20,8 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { ReplicatedPostgres } from '../../../tools/servers/replicated-postgres.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { elapse, until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { until } from '../../support/time.js';
+import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
 
 const cluster = await ReplicatedPostgres.start();
 afterAll(() => cluster.stop());
@@ -239,13 +239,14 @@ describe('a switchover that keeps connections on the demoted server', () => {
     const options = { table, pollInterval: HOUR, keepAlive: 500 };
     const [holder, waiter] = [await open(options), await open(options)];
     const hold = await take(holder, 'key');
+    let polls = 0;
+    const acquire = waiter.acquire.bind(waiter);
+    waiter.acquire = (asked) => acquire({ ...asked, onStatus: () => (polls += 1) });
     let isGranted = false;
     const waiting = engineOf(waiter)
       .acquire('key', { wait: HOUR })
       .then(() => (isGranted = true));
-    await untilQueued(holder, 'key');
-    // Lets the waiter's first polls pass. The next is due in an hour.
-    await elapse(300);
+    await untilPollsStop(() => polls);
     await cluster.switchover();
     expect(await hold.release()).toBe(true);
     // The notification of the release may have come before the listener moved.

@@ -52,9 +52,10 @@ test('consecutive waits share one LISTEN, which ends when no caller waits', asyn
   cleanUps.push(() => pool.end());
   const [locks, other] = [await engine({ pool }), await engine()];
   for (let round = 0; round < 3; round += 1) await wait(locks, other, 'again');
-  // Longer than the 2.5 s for which an unused listener is kept.
   const held = await other.acquire('again');
   const waiting = locks.acquire('again', { wait: 20_000 });
+  await untilQueued(other.store, 'again');
+  // Longer than the 2.5 s for which an unused listener is kept.
   await sleep(3_000);
   await held.release();
   await (await waiting).release();

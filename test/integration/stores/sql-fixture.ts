@@ -1,11 +1,20 @@
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { until } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
 
 /** Store timeouts that a stalled machine does not reach. */
 export const TIMEOUTS = { commandTimeout: 5_000, connectTimeout: 10_000 } as const;
 
 /** A ttl or interval that no test outlasts, which rules out expiry or polling as the cause of a result. */
 export const HOUR = 3_600_000;
+
+/** Resolves when a PostgreSQL waiter relies on notifications. Until then, it polls every 20 ms. */
+export function untilPollsStop(polls: () => number): Promise<void> {
+  return until(async () => {
+    const before = polls();
+    await elapse(200);
+    return before > 1 && polls() === before;
+  });
+}
 
 /** Resolves when the store reports `count` waiters for a held key. */
 export function untilQueued(store: LockStore, key: string, count = 1): Promise<void> {
