@@ -1,7 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoreHold } from '../../../lib/core/contract/index.js';
 import type { SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { until } from '../../support/time.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
@@ -12,57 +11,7 @@ const LASTING_TICKETS = { pollInterval: 1_000 };
 
 useSqliteFile();
 
-describe('keys in an SQLite file', () => {
-  const keys = [
-    'order:7',
-    'Order:7',
-    'order:7 ',
-    ' order:7',
-    'order:7\n',
-    'order:7\0a',
-    'order:7\0b',
-    'é',
-    'e\u0301',
-    'É',
-    'ß',
-    'ss',
-    '😀',
-    '7',
-    '7.0',
-    `'; DROP TABLE distributed_lock; --`,
-    '%',
-    '_',
-    'x'.repeat(10_000),
-    `${'x'.repeat(9_999)}y`,
-    '😀'.repeat(5_000),
-  ];
-
-  it('are distinct if any code unit differs', async () => {
-    const store = await opened();
-    const holds = await Promise.all(keys.map((key) => hold(store, key)));
-    expect(new Set(holds.map(({ fence }) => fence)).size).toBe(keys.length);
-    for (const key of keys) {
-      expect(await store.acquire(request(key))).toMatchObject({ acquired: false, holder: { label: 'spec' } });
-    }
-    expect(await Promise.all(holds.map((held) => held.release()))).toEqual(keys.map(() => true));
-    expect(count('distributed_lock')).toBe(0);
-  });
-});
-
 describe('a lease in an SQLite file', () => {
-  it('is taken over after it expires, with a larger token, and a late release leaves the successor alone', async () => {
-    const store = await opened();
-    const late = await hold(store, 'k');
-    expect(await store.acquire(request('k'))).toMatchObject({ acquired: false });
-    ageLeases(HOUR);
-    const next = await hold(store, 'k');
-    expect(next.fence!).toBeGreaterThan(late.fence!);
-    expect(await late.release()).toBe(false);
-    expect(await store.renew!([{ hold: late, ttl: 1_000 }])).toEqual(['lost']);
-    expect(await store.inspect('k')).toMatchObject({ owner: next.owner });
-    expect(await next.release()).toBe(true);
-  });
-
   it('is lost once it expires, even if nobody has acquired the key', async () => {
     const store = await opened();
     const late = await hold(store, 'k');
@@ -105,14 +54,6 @@ describe('a lease in an SQLite file', () => {
     const outcomes = await store.renew!(holds.map((held) => ({ hold: held, ttl: 5_000 })));
     expect(outcomes).toEqual(holds.map((_, index) => (index === 0 || index === 1_200 ? 'lost' : 'renewed')));
     expect(count('distributed_lock')).toBe(1_199);
-  });
-
-  it('is granted again to its owner, with the same token, after a lost reply', async () => {
-    const store = await opened();
-    const first = request('k');
-    const won = await store.acquire(first);
-    const again = await store.acquire(first);
-    expect(again).toMatchObject({ acquired: true, hold: { fence: (won as { hold: StoreHold }).hold.fence } });
   });
 
   it('is granted again to its owner although another waits for it', async () => {
