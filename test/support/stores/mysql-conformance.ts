@@ -26,6 +26,7 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
   const hooks = backend.hooks(table);
 
   const conformance: StoreConformance = {
+    groups: hosted ? 'store' : 'all',
     createStore: (timeout) => mysqlStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'

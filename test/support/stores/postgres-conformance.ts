@@ -27,6 +27,7 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
   const hooks = backend.hooks(table);
 
   const conformance: StoreConformance = {
+    groups: hosted ? 'store' : 'all',
     createStore: (timeout) => postgresStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
