@@ -64,10 +64,6 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ['every subpath can be imported without optional peers', ['import-all.mjs', EXPORTS]],
     ['every subpath can be required without optional peers', ['require-all.cjs', EXPORTS]],
     ['import and require return the same classes', ['one-class.mjs', EXPORTS]],
-    ['both builds keep the names and the metadata of classes', ['class-names.mjs', EXPORTS]],
-    ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
-    ['stack traces point to the sources', ['--enable-source-maps', 'source-maps.mjs']],
-    ['the command line runs', ['command-line.mjs']],
     ['a store serves @nestjs/locks', ['nestjs-locks.mjs']],
     ['an idempotent route replays its response', ['idempotency.mjs']],
     ['handlers get lock errors and cover their interceptors, with no prototype modified', ['handlers.mjs']],
@@ -75,8 +71,6 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
-    ['node:test runs an ESM spec', ['node-test.spec.mjs']],
-    ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],
     ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
     ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],
   ])('%s', async (_title, args) => {
@@ -94,6 +88,20 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
   const requiring = esmOnly ? [] : ['application.cjs', 'require-all.cjs', 'two-builds.mjs'];
   test.each(['application.mjs', ...requiring])('%s runs without require(esm)', async (file) => {
     await runOn(pair, '--no-experimental-require-module', file, EXPORTS);
+  });
+});
+
+// These test the build rather than its use of Nest, so the oldest and the newest pair are enough.
+describe.each([ALL_PAIRS[0]!, ALL_PAIRS.at(-1)!])('Nest $nest on Node $node', (pair) => {
+  test.each([
+    ['both builds keep the names and the metadata of classes', ['class-names.mjs', EXPORTS]],
+    ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
+    ['stack traces point to the sources', ['--enable-source-maps', 'source-maps.mjs']],
+    ['the command line runs', ['command-line.mjs']],
+    ['node:test runs an ESM spec', ['node-test.spec.mjs']],
+    ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],
+  ])('%s', async (_title, args) => {
+    await runOn(pair, ...args);
   });
 });
 

@@ -59,6 +59,9 @@ describe.each([...NEST_MAJORS])('Nest %i', (nest) => {
 
   test('the main entry compiles alone', () => compile(nest, NODENEXT, MAIN_ENTRY));
 
+  // What an entry point exports does not depend on the version of Nest.
+  if (nest !== NEST_MAJORS.at(-1)) return;
+
   test.each(ENTRY_POINTS)('an application can declare the options of $specifier as inferred types', (entry) =>
     compile(nest, NODENEXT, copiesOfOptions(entry)),
   );
