@@ -114,8 +114,9 @@ export abstract class ClientPool<
       if (this.#isClosed()) throw this.#closedError();
       if (!this.#slots.tryTake(priority)) {
         this.#reaper.retry();
+        const remaining = left();
         await this.#slots.wait(turn, timeout);
-        end = performance.now() + timeout;
+        end = performance.now() + remaining;
       }
       const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
       if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);
