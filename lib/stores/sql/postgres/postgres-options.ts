@@ -45,8 +45,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * The interval at which the connection that listens for releases verifies that its server is the primary. If it is
-   * not, or does not reply within another interval, the connection is replaced.
+   * The timeout of the check that the connection that listens for releases leads to the primary. Also the interval of
+   * that check, up to 2.5 s. A connection that fails it is replaced.
    *
    * @default '5s'
    */
