@@ -89,6 +89,7 @@ export default {
     project('browser', ['browser/**/*']),
     project('package', ['package/*']),
   ],
+  testSequencer: '<rootDir>/test/support/sequencer.mjs',
   testTimeout: 60_000,
   // Two per core, because the store specs spend about half of their time waiting for a server or a lease.
   maxWorkers: Math.min(2 * availableParallelism(), 8),

@@ -10,7 +10,7 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
-import { Gauge, keysOf, lockModule } from './support/application.js';
+import { Gauge, keysOf, lockModule } from '../support/nest/application.js';
 
 @Processor('orders', { concurrency: 5 })
 class Orders extends WorkerHost {

@@ -24,8 +24,8 @@ import { Test } from '@nestjs/testing';
 import type { Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { keysOf, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { keysOf, lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 /** Admits requests that have the role required by the handler. */
 @Injectable()

@@ -18,8 +18,8 @@ import { of, tap, type Observable } from 'rxjs';
 import { DistributedLock, LockKey, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { nextTurn } from '../support/time.js';
-import { lockModule } from './support/application.js';
-import { listen } from './support/platforms.js';
+import { lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
 
 /** What happened, in order. */
 const happened: string[] = [];

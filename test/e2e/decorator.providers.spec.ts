@@ -14,8 +14,8 @@ import { REQUEST } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { Gauge, keysOf, lockModule } from './support/application.js';
-import { listen } from './support/platforms.js';
+import { Gauge, keysOf, lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
 
 let app: INestApplication;
 let url: string;

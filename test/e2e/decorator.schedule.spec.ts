@@ -6,7 +6,7 @@ import { DistributedLock, LockService, type LockStore } from '../../lib/index.js
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { elapse, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { Gauge, lockModule } from './support/application.js';
+import { Gauge, lockModule } from '../support/nest/application.js';
 
 useVirtualTime();
 

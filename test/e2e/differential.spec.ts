@@ -36,9 +36,9 @@ import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { ErrorLog, lockModule } from './support/application.js';
-import { listen, platforms, watchDisconnects, type Platform } from './support/platforms.js';
-import { clientOf } from './support/rpc-client.js';
+import { ErrorLog, lockModule } from '../support/nest/application.js';
+import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
+import { clientOf } from '../support/nest/rpc-client.js';
 
 /** An error of the application that resembles one of the package. */
 class OrderError extends Error {

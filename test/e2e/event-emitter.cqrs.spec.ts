@@ -19,7 +19,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { ErrorLog, Gauge, keysOf, lockModule } from './support/application.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 
 useVirtualTime();
 

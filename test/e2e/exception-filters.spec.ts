@@ -38,9 +38,9 @@ import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { freePort } from '../../tools/servers/ports.js';
 import { until } from '../support/time.js';
-import { ErrorLog, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
-import { clientOf } from './support/rpc-client.js';
+import { ErrorLog, lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
+import { clientOf } from '../support/nest/rpc-client.js';
 
 @Injectable()
 class Orders {

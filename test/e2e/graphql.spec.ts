@@ -20,7 +20,7 @@ import { GraphQLError } from 'graphql';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { until } from '../support/time.js';
-import { ErrorLog, Gauge, keysOf, lockModule } from './support/application.js';
+import { ErrorLog, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 
 @ObjectType()
 class Order {

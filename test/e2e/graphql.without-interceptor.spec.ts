@@ -17,7 +17,7 @@ import { graphql, parse, subscribe, type ExecutionResult } from 'graphql';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { nextTurn } from '../support/time.js';
-import { keysOf, lockModule } from './support/application.js';
+import { keysOf, lockModule } from '../support/nest/application.js';
 
 @ObjectType()
 class Clock {

@@ -17,8 +17,8 @@ import { map, type Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { gatedStream, keysOf, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { gatedStream, keysOf, lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 /** Suspends the current request in its guard, body or stream. */
 let gate: Gate;

@@ -30,8 +30,8 @@ import {
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { nextTurn, until } from '../support/time.js';
-import { ErrorLog, keysOf, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { ErrorLog, keysOf, lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 const missing = new NotFoundException('no such order');
 

@@ -4,8 +4,8 @@ import { Test } from '@nestjs/testing';
 import { Observable, of } from 'rxjs';
 import { DistributedLock, lockKey } from '../../lib/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
-import { ErrorLog, lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { ErrorLog, lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 interface Payment {
   readonly order: { readonly id: string };

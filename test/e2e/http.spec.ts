@@ -26,8 +26,8 @@ import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { gatedStream, Gauge } from './support/application.js';
-import { watchDisconnects } from './support/platforms.js';
+import { gatedStream, Gauge } from '../support/nest/application.js';
+import { watchDisconnects } from '../support/nest/platforms.js';
 
 @Injectable()
 class WithUser implements NestInterceptor {

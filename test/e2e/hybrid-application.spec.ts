@@ -6,9 +6,9 @@ import { firstValueFrom } from 'rxjs';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { freePort } from '../../tools/servers/ports.js';
-import { Gauge, lockModule } from './support/application.js';
-import { listen } from './support/platforms.js';
-import { clientOf, type Client } from './support/rpc-client.js';
+import { Gauge, lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
+import { clientOf, type Client } from '../support/nest/rpc-client.js';
 
 @Controller()
 class Orders {

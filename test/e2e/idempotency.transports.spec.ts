@@ -14,8 +14,8 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { lockModule } from './support/application.js';
-import { clientOf } from './support/rpc-client.js';
+import { lockModule } from '../support/nest/application.js';
+import { clientOf } from '../support/nest/rpc-client.js';
 
 const closing: (() => unknown)[] = [];
 let runs = 0;

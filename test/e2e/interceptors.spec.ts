@@ -17,8 +17,8 @@ import { catchError, map, of, race, retry, Subject, type Observable } from 'rxjs
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { lockModule } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { lockModule } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 /** Emits when the test decides that the request has timed out. */
 const deadline = new Subject<void>();

@@ -14,7 +14,7 @@ import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { lockModule } from './support/application.js';
+import { lockModule } from '../support/nest/application.js';
 
 await shareNestWithCommonJs();
 const { Transactional } = await import('@nestjs-cls/transactional');

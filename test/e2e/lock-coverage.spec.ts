@@ -34,8 +34,8 @@ import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { keysOf, lockModule } from './support/application.js';
-import { listen, platforms, watchDisconnects } from './support/platforms.js';
+import { keysOf, lockModule } from '../support/nest/application.js';
+import { listen, platforms, watchDisconnects } from '../support/nest/platforms.js';
 
 describe('a handler among interceptors', () => {
   useVirtualTime();

@@ -31,8 +31,8 @@ import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { Gate, nextTurn, until } from '../support/time.js';
-import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from './support/application.js';
-import { clientOf, type Client } from './support/rpc-client.js';
+import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from '../support/nest/application.js';
+import { clientOf, type Client } from '../support/nest/rpc-client.js';
 
 @Injectable()
 @Catch(RpcException)

@@ -15,8 +15,8 @@ import { Test } from '@nestjs/testing';
 import { DistributedLock, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { lockModule } from './support/application.js';
-import { listen } from './support/platforms.js';
+import { lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
 
 let app: INestApplication | undefined;
 let url: string;

@@ -12,8 +12,8 @@ import {
 import { Test } from '@nestjs/testing';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { ErrorLog } from './support/application.js';
-import { listen, platforms } from './support/platforms.js';
+import { ErrorLog } from '../support/nest/application.js';
+import { listen, platforms } from '../support/nest/platforms.js';
 
 @Injectable()
 class Orders {

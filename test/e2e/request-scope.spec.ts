@@ -17,8 +17,8 @@ import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
-import { ErrorLog, lockModule } from './support/application.js';
-import { listen } from './support/platforms.js';
+import { ErrorLog, lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
 
 @Injectable()
 class Plain {

@@ -30,7 +30,7 @@ import {
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { Gate, until } from '../support/time.js';
-import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from './support/application.js';
+import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 
 @Injectable()
 @Catch(WsException)

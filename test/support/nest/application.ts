@@ -2,7 +2,7 @@ import type { DynamicModule, INestApplicationContext, LoggerService } from '@nes
 import { concat, defer, of, switchMap, type Observable } from 'rxjs';
 import { LockModule, LockService, type LockModuleExtras, type LockModuleOptions } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { elapse, type Gate } from '../../support/time.js';
+import { elapse, type Gate } from '../time.js';
 
 /** A lock module with its own store. The default wait outlasts any test, so it never ends by timeout. */
 export function lockModule(options: Partial<LockModuleOptions> & LockModuleExtras = {}): DynamicModule {

@@ -8,15 +8,15 @@ import { TypeOrmModule } from '@nestjs/typeorm';
 import { randomUUID } from 'node:crypto';
 import { lastValueFrom } from 'rxjs';
 import { DataSource } from 'typeorm';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { createLockService, DistributedLock, LockModule, LockShutdownError } from '../../lib/index.js';
-import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/index.js';
-import { useCleanUps } from '../support/clean-ups.js';
-import { PostgresServer } from '../../tools/servers/postgres-server.js';
-import { freePort } from '../../tools/servers/ports.js';
-import { elapse, Gate, nextTurn, until } from '../support/time.js';
-import { ErrorLog } from './support/application.js';
-import { clientOf } from './support/rpc-client.js';
+import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
+import { createLockService, DistributedLock, LockModule, LockShutdownError } from '../../../lib/index.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { elapse, Gate, nextTurn, until } from '../../support/time.js';
+import { ErrorLog } from '../../support/nest/application.js';
+import { clientOf } from '../../support/nest/rpc-client.js';
 
 interface Edit {
   readonly document: string;

@@ -19,14 +19,14 @@ import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websock
 import { from, lastValueFrom, map, Observable, of, race, timer } from 'rxjs';
 import { io } from 'socket.io-client';
 import { DataSource, type EntityManager } from 'typeorm';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { DistributedLock, LockService, type LockModuleExtras, type LockModuleOptions } from '../../lib/index.js';
-import { memoryRecords } from '../../lib/stores/memory/index.js';
-import { useCleanUps } from '../support/clean-ups.js';
-import { PostgresServer } from '../../tools/servers/postgres-server.js';
-import { Gate, nextTurn, until } from '../support/time.js';
-import { ErrorLog, keysOf, lockModule } from './support/application.js';
-import { listen, platforms, watchDisconnects } from './support/platforms.js';
+import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
+import { DistributedLock, LockService, type LockModuleExtras, type LockModuleOptions } from '../../../lib/index.js';
+import { memoryRecords } from '../../../lib/stores/memory/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { Gate, nextTurn, until } from '../../support/time.js';
+import { ErrorLog, keysOf, lockModule } from '../../support/nest/application.js';
+import { listen, platforms, watchDisconnects } from '../../support/nest/platforms.js';
 
 const IDS = ['1', '2', '3', '4', '5'];
 const { open } = platforms[0]![1];

@@ -6,7 +6,7 @@ import { get } from 'node:http';
 import { connect, constants } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
-import { nextTurn, until } from '../../support/time.js';
+import { nextTurn, until } from '../time.js';
 
 export interface Answer {
   readonly status: number;
