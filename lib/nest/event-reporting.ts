@@ -1,6 +1,6 @@
 import { channel } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
-import { Logger, type LoggerService } from '@nestjs/common';
+import type { LoggerService } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
@@ -8,16 +8,12 @@ import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
-export function logLockEvents(
-  events: LockEventHub,
-  logger: LoggerService = new Logger('LockModule'),
-  now?: () => number,
-): void {
+export function logLockEvents(events: LockEventHub, logger: LoggerService): void {
   // Keys can come from clients, and must not forge log lines.
   const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void =>
     void logger[level]?.(printable(line));
-  const warn = throttledLog((line) => write('warn', line), now);
-  const fail = throttledLog((line) => write('error', line), now);
+  const warn = throttledLog((line) => write('warn', line));
+  const fail = throttledLog((line) => write('error', line));
 
   // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
@@ -109,7 +105,7 @@ function describeCause(cause: unknown): string {
  * Returns the channel name of an event, for example `nestjs-distributed-lock:leadership-acquired` for
  * `leadershipAcquired`.
  */
-export function channelOf(event: string): string {
+function channelOf(event: string): string {
   return `nestjs-distributed-lock:${event.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 

@@ -1,5 +1,5 @@
 // The providers that LockModule and IdempotencyModule have in common.
-import { Inject, type FactoryProvider, type InjectionToken } from '@nestjs/common';
+import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../core/errors/index.js';
 import { RuntimeRef } from './runtime-ref.js';

@@ -26,7 +26,7 @@ export class DueQueue<T extends Due> {
   ) {}
 
   /** Removes and yields up to `limit` items that are due, earliest first. */
-  *takeDue(now: number, limit = Infinity): Generator<T> {
+  *takeDue(now: number, limit: number): Generator<T> {
     for (let taken = 0; taken < limit; taken += 1) {
       const first = this.#items[1];
       if (first === undefined || first.dueAt > now) return;

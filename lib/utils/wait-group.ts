@@ -3,10 +3,6 @@ export class WaitGroup {
   #count = 0;
   readonly #waiters: (() => void)[] = [];
 
-  get count(): number {
-    return this.#count;
-  }
-
   add(): void {
     this.#count += 1;
   }

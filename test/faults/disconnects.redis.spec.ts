@@ -70,7 +70,7 @@ test(
     }
 
     for (const report of after) {
-      expect(report.engine).toEqual({ queues: 0, holds: 0, pending: 0 });
+      expect(report.queues).toBe(0);
       expect(report.taken).toEqual([]);
       expect(report.bodies.ended).toBe(report.bodies.begun);
       expect(report.warnings).toEqual([]);
@@ -103,9 +103,7 @@ async function calm(): Promise<Report[]> {
   for (;;) {
     await sleep(100);
     const reports = await Promise.all(workers.map((worker) => worker.remote.report()));
-    const busy = reports.filter(
-      ({ engine, taken }) => engine.queues + engine.holds + engine.pending > 0 || taken.length > 0,
-    );
+    const busy = reports.filter(({ queues, taken }) => queues > 0 || taken.length > 0);
     if (busy.length === 0) return reports;
     if (performance.now() > deadline) {
       throw new Error(`FAULT_SEED=${seed}: left when all was done: ${JSON.stringify(busy)}`);

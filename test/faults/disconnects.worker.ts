@@ -9,6 +9,7 @@ import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/prom
 import { LockRuntime } from '../../lib/core/runtime/lock-runtime.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
+import { queuesOf } from '../support/test-engine.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 
 export interface Config {
@@ -18,7 +19,7 @@ export interface Config {
 
 /** What an instance still has after its last request. */
 export interface Report {
-  readonly engine: { readonly queues: number; readonly holds: number; readonly pending: number };
+  readonly queues: number;
   /** Keys that have a holder or a waiter. */
   readonly taken: readonly string[];
   readonly bodies: { readonly begun: number; readonly ended: number };
@@ -123,11 +124,7 @@ async function report(): Promise<Report> {
   // Each inspect() leaves a callback for the end of its turn of the event loop: it has run then.
   await endOfTurn();
   return {
-    engine: {
-      queues: engine.queueCount,
-      holds: engine.holds.length,
-      pending: engine.pendingCount,
-    },
+    queues: queuesOf(engine).length,
     taken: inspected.flatMap((found) => found?.key ?? []),
     bodies,
     gone,

@@ -52,10 +52,10 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     let error: unknown;
     // Its client may still look for the new master.
     do error = await stale.extend(TTL).catch((reason: unknown) => reason);
-    while ((error as { code?: string }).code === LockErrorCode.Unavailable && stale.held);
+    while ((error as { code?: string }).code === LockErrorCode.Unavailable && stale.checkHeld());
     expect(error).toMatchObject({ code: LockErrorCode.Lost });
-    expect(stale.held).toBe(false);
-    expect(holder.held).toBe(true);
+    expect(stale.checkHeld()).toBe(false);
+    expect(holder.checkHeld()).toBe(true);
     expect(await holder.release()).toBe(true);
   }, 60_000);
 
@@ -64,7 +64,7 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     try {
       const data = (hold: Hold) => fencedKey(user.client as FenceClient, hold, key);
       const { stale, holder } = await heldTwice(family);
-      expect([stale.held, holder.held]).toEqual([true, true]);
+      expect([stale.checkHeld(), holder.checkHeld()]).toEqual([true, true]);
       expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);
       await data(stale).read('GET');
       await data(holder).read('GET');
@@ -94,7 +94,7 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     // Alone on the new master with its last replica.
     const holder = await b.acquire(key, { ttl: TTL, wait: WAIT });
     await expect(a.acquire(key, { wait: 5_000 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
-    expect(holder.held).toBe(true);
+    expect(holder.checkHeld()).toBe(true);
     expect(await holder.release()).toBe(true);
   }, 60_000);
 
@@ -109,7 +109,7 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     set.lag(0);
     await set.promoted(old);
     await expect(b.acquire(key, { wait: 5_000 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
   }, 60_000);
 });
 
@@ -144,8 +144,8 @@ describe('a master that is replaced while it lives, and does not know of it for 
     const stale = await a.acquire(key, { ttl: TTL, wait: 0 });
     expect(await fixture.valueOn(promoted, key)).toBe('null');
     const holder = await b.acquire(key, { ttl: TTL, wait: 0 });
-    expect(stale.held).toBe(true);
-    expect(holder.held).toBe(true);
+    expect(stale.checkHeld()).toBe(true);
+    expect(holder.checkHeld()).toBe(true);
     // It is a token of this moment on either side: the resource accepts whoever has the larger one, and then nobody
     // else.
     expect(holder.fencingToken).toBeGreaterThan(stale.fencingToken);

@@ -1,6 +1,7 @@
 import type { Clock, LockStore } from '../../lib/core/contract/index.js';
 import { DEFAULT_HAND_OFF } from '../../lib/core/engine/hand-off.js';
 import type { Hold } from '../../lib/core/engine/hold.js';
+import type { KeyQueue } from '../../lib/core/engine/key-queue.js';
 import { LockEngine } from '../../lib/core/engine/lock-engine.js';
 import type { LockRequest } from '../../lib/core/engine/lock-request.js';
 
@@ -36,4 +37,14 @@ export class TestEngine {
   async close(): Promise<void> {
     await this.engine.close(0);
   }
+}
+
+/** Returns the engine's state for each key. A leaked queue changes no behaviour, so this reads a private member. */
+export function queuesOf(engine: LockEngine): KeyQueue[] {
+  return engine['allQueues']();
+}
+
+/** Returns what `guardTxn()` needs of a lock. */
+export function asLock(hold: Hold) {
+  return { keys: [hold.key], fencingToken: hold.fencingToken, throwIfLost: () => hold.throwIfLost() };
 }

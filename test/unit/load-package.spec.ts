@@ -2,7 +2,6 @@ import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import { win32 } from 'node:path';
 import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
-import { loadApi } from '../../lib/integrations/opentelemetry/open-telemetry.js';
 import { ownClients } from '../../lib/stores/coordination/etcd/etcd-client.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { clientForUrl as redisClient } from '../../lib/stores/redis/client/driver-factory.js';
@@ -42,7 +41,6 @@ const uses: [callSite: string, name: string, advice: RegExp, use: (library: Opti
     /Install node-zookeeper-client, or pass a client/,
     (library) => zookeeperClient({ connectionString: 'localhost:2181', sessionTimeout: 1_000, auth: [] }, library),
   ],
-  ['openTelemetry()', '@opentelemetry/api', /install @opentelemetry\/api/, loadApi],
 ];
 
 describe.each(uses)('%s with %s', (callSite, name, advice, use) => {

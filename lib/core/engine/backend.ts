@@ -3,7 +3,7 @@ import { throttledLog } from '../../utils/throttled-log.js';
 import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
 import { detailOf, LockOptionsError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
-import { LockEventHub } from './lock-events.js';
+import type { LockEventHub } from './lock-events.js';
 
 /** A store with its name in the module. Opens the store once, and retries on the next use if opening fails. */
 export class Backend {
@@ -19,7 +19,7 @@ export class Backend {
   constructor(
     readonly name: string,
     store: LockStore,
-    private readonly events = new LockEventHub(),
+    private readonly events: LockEventHub,
   ) {
     if (!store.modes.includes('exclusive')) {
       throw new LockOptionsError(`The store "${name}" (${store.name}) has no exclusive mode.`);

@@ -55,16 +55,9 @@ export class CallChain {
     );
   }
 
-  /** Whether the chain has any valid lock. */
+  /** Whether the chain has a lock that is not known to be lost. */
   get isLocked(): boolean {
-    return this.#entries().some(({ holds }) => holds.held);
-  }
-
-  /** The number of links that the chain keeps in memory. */
-  get depth(): number {
-    let depth = 0;
-    for (let link = this.#links.get(); link !== undefined; link = link.outer) depth += 1;
-    return depth;
+    return this.#entries().some(({ holds }) => holds.lostError === undefined);
   }
 
   /** Returns the locks that have not been released, innermost first. */

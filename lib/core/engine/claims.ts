@@ -18,7 +18,7 @@ interface ClaimRequest {
   readonly isOverdue: () => boolean;
 }
 
-export type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
+type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
 
 /**
  * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at

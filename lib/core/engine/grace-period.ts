@@ -38,7 +38,7 @@ export class GracePeriod {
     private readonly timeout: number,
     private readonly activities: () => readonly Activity[],
   ) {
-    for (const activity of activities()) this.#hasTime(activity);
+    for (const activity of activities()) this.#track(activity);
     this.#watch();
   }
 
@@ -89,14 +89,15 @@ export class GracePeriod {
   }
 
   #withTime(): Activity[] {
-    return this.activities().filter((activity) => this.#hasTime(activity));
+    return this.activities().filter((activity) => this.#track(activity) > 0);
   }
 
-  #hasTime(activity: Activity): boolean {
+  /** Starts the timeout of an activity that is new. Returns the time that it has left, in ms. */
+  #track(activity: Activity): number {
     const now = systemClock.now();
     const since = this.#firstSeen.get(activity) ?? now;
     this.#firstSeen.set(activity, since);
-    return now - since < this.timeout;
+    return this.timeout - (now - since);
   }
 
   #watch(): void {
@@ -108,7 +109,7 @@ export class GracePeriod {
 
   #interruptOverdue(): void {
     for (const activity of this.activities()) {
-      if (this.#hasTime(activity) || this.#interrupted.has(activity)) continue;
+      if (this.#track(activity) > 0 || this.#interrupted.has(activity)) continue;
       this.#interrupted.add(activity);
       if (activity.isWaiting) this.#refused.add(activity.call);
       activity.interrupt?.();

@@ -24,7 +24,7 @@ export class HoldSet implements HeldLock {
 
   constructor(
     private readonly context: EngineContext,
-    readonly backend: Backend,
+    private readonly backend: Backend,
     readonly keys: readonly string[],
     private readonly caller: Caller,
   ) {}
@@ -56,13 +56,14 @@ export class HoldSet implements HeldLock {
     return this.holds.reduce((max, { fencingToken }) => (fencingToken > max ? fencingToken : max), first.fencingToken);
   }
 
+  /** Created on first use, because most callbacks never read it. */
   get signal(): AbortSignal {
     this.#signal ??= this.#combine([...this.holds.map(({ signal }) => signal), ...this.#extraSignals]);
     return this.#signal;
   }
 
-  get held(): boolean {
-    return !this.#isReleased && this.holds.every(({ held }) => held);
+  checkHeld(): boolean {
+    return !this.#isReleased && this.holds.every((hold) => hold.checkHeld());
   }
 
   /** Whether `release()` has been called, even if the lock was already lost. */
@@ -97,7 +98,7 @@ export class HoldSet implements HeldLock {
   }
 
   throwIfLost(): void {
-    if (!this.held) throw this.lostError ?? new LockLostError(this.key, 'it was released');
+    if (!this.checkHeld()) throw this.lostError ?? new LockLostError(this.key, 'it was released');
   }
 
   async extend(duration?: Duration): Promise<number> {

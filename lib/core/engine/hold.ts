@@ -86,10 +86,6 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     return this.request.key;
   }
 
-  get keys(): readonly string[] {
-    return [this.key];
-  }
-
   get backend(): Backend {
     return this.lease.backend;
   }
@@ -128,19 +124,22 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     return this.#users > 1;
   }
 
-  /** Reads the clock, so that code that has blocked the event loop learns of a loss before any timer fires. */
-  get held(): boolean {
+  /**
+   * Returns whether the key is still held, and reports it as lost if its time is up. Code that has blocked the event
+   * loop thus learns of a loss before any timer fires.
+   */
+  checkHeld(): boolean {
     if (this.#isActive) this.#checkDeadlines();
     return this.#isActive;
   }
 
   remaining(): number {
     const now = this.context.clock.now();
-    return this.held ? Math.min(this.lease.validUntil, this.#limitEnd) - now : 0;
+    return this.checkHeld() ? Math.min(this.lease.validUntil, this.#limitEnd) - now : 0;
   }
 
   throwIfLost(): void {
-    if (!this.held) throw this.#lostError ?? new LockLostError(this.key, 'it was released');
+    if (!this.checkHeld()) throw this.#lostError ?? new LockLostError(this.key, 'it was released');
   }
 
   /** Starts the time limits, once the call has all of its keys. */
@@ -186,7 +185,7 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
   /** Removes a call; the last one releases the hold. */
   leave(): Promise<boolean> {
     this.#users -= 1;
-    return this.#users > 0 ? Promise.resolve(this.held) : this.release();
+    return this.#users > 0 ? Promise.resolve(this.checkHeld()) : this.release();
   }
 
   /** Resolves to whether the key was held until now. Idempotent, and never rejects. */
@@ -248,18 +247,6 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     }
   }
 
-  /** Ends the hold and frees the key without waiting for the callback, which may hang. */
-  revoke(reason: string): void {
-    if (!this.#isActive) return;
-    if (this.lease.listeners.length > 1) {
-      // The other readers of the group keep the lease.
-      this.#lose(new LockLostError(this.key, reason));
-      return;
-    }
-    this.lease.lose(reason);
-    this.lease.abandon();
-  }
-
   get call(): Caller {
     return this.#caller;
   }
@@ -279,7 +266,7 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
   shutDown(): void {
     const reason = 'the application shut down while it was held';
     if (!this.#isActive || this.context.clock.now() >= this.#minHoldEnd) {
-      this.revoke(reason);
+      this.#revoke(reason);
       return;
     }
     // A late release by the callback must not remove the retained lease.
@@ -314,12 +301,24 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     return this.context.clock.now() - this.acquiredAt;
   }
 
+  /** Ends the hold and frees the key without waiting for the callback, which may hang. */
+  #revoke(reason: string): void {
+    if (!this.#isActive) return;
+    if (this.lease.listeners.length > 1) {
+      // The other readers of the group keep the lease.
+      this.#lose(new LockLostError(this.key, reason));
+      return;
+    }
+    this.lease.lose(reason);
+    this.lease.abandon();
+  }
+
   #checkDeadlines(): void {
     const { ttl, maxHold } = this.request;
     const now = this.context.clock.now();
     if (!this.lease.check(now)) return;
-    if (now >= this.#maxHoldEnd) this.revoke(`it was held for longer than maxHold (${maxHold} ms)`);
-    else if (now >= this.#ttlEnd) this.revoke(`its ttl (${ttl} ms) has expired, and renew is false`);
+    if (now >= this.#maxHoldEnd) this.#revoke(`it was held for longer than maxHold (${maxHold} ms)`);
+    else if (now >= this.#ttlEnd) this.#revoke(`its ttl (${ttl} ms) has expired, and renew is false`);
   }
 
   #watchLimits(): void {
@@ -327,12 +326,12 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     const { clock } = this.context;
     this.#limitTimer = clock.after(Math.max(1, this.#limitEnd - clock.now()), () => {
       // The timer may be early, and `extend()` may have moved the limit.
-      if (this.held) this.#watchLimits();
+      if (this.checkHeld()) this.#watchLimits();
     });
   }
 
   async #releaseOnce(): Promise<boolean> {
-    if (!this.held) {
+    if (!this.checkHeld()) {
       // The store may still have a lost lease. It was left in place to exclude other owners while the callback was
       // running.
       if (this.#state === 'lost' && this.lease.listeners.length === 0) this.lease.abandon();

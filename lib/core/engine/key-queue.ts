@@ -50,7 +50,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   constructor(
     private readonly context: EngineContext,
     private readonly backend: Backend,
-    readonly key: string,
+    private readonly key: string,
     /** Called when the key has no local holder or waiter left. */
     private readonly onIdle: () => void,
   ) {}

@@ -20,6 +20,7 @@ import {
   LockShutdownError,
   LockUnavailableError,
 } from '../errors/index.js';
+import { optionError } from '../options/index.js';
 import { Backend } from './backend.js';
 import { CallChain } from './call-chain.js';
 import { Caller } from './caller.js';
@@ -76,7 +77,7 @@ export class LockEngine implements LockTelemetrySource {
   #isClosed = false;
   /** A garbage-collected handle is reported but not released, because the work under its lock may still be running. */
   readonly #handles = new FinalizationRegistry<Hold>((hold) => {
-    if (!hold.held) return;
+    if (!hold.checkHeld()) return;
     this.events.emit('leaked', { ...about(hold.backend, hold.request), held: this.clock.now() - hold.acquiredAt });
   });
 
@@ -117,21 +118,6 @@ export class LockEngine implements LockTelemetrySource {
     return this.chain.isLocked || (task !== undefined && this.#tasks.has(task));
   }
 
-  /** The number of keys that this process holds or waits for. */
-  get queueCount(): number {
-    return this.#allQueues().length;
-  }
-
-  /** The holds that are neither released nor lost. */
-  get holds(): readonly Hold[] {
-    return this.#allQueues().flatMap((queue) => queue.holds);
-  }
-
-  /** The number of acquisitions and releases in flight. */
-  get pendingCount(): number {
-    return this.#context.pending.count;
-  }
-
   /** @throws LockOptionsError if no store has that name */
   backend(name: string, callSite: string): Backend {
     const backend = this.#backends.get(name);
@@ -164,7 +150,7 @@ export class LockEngine implements LockTelemetrySource {
   async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
     let holds: HoldSet;
     try {
-      holds = await this.acquireAll(call);
+      holds = await this.#acquireAll(call);
     } catch (error) {
       if (call.onContended !== undefined && error instanceof LockContendedError) return call.onContended(error);
       throw error;
@@ -199,7 +185,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires the keys of a call for a caller that releases them manually. */
   async acquireHandle(call: LockCall): Promise<Lock> {
-    return this.#handleOf(await this.acquireAll(call));
+    return this.#handleOf(await this.#acquireAll(call));
   }
 
   /**
@@ -241,38 +227,7 @@ export class LockEngine implements LockTelemetrySource {
     }
   }
 
-  /** Acquires all keys of a call or none, under one deadline. */
-  async acquireAll(call: LockCall): Promise<HoldSet> {
-    const { backend, options } = call;
-    // Every process takes keys in the same order, which rules out circular waits.
-    const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
-    const caller = new Caller(this.#context);
-    const holds = new HoldSet(this.#context, backend, keys, caller);
-    if (!options.enabled) return holds;
-
-    try {
-      for (let size = keys.length; holds.holds.length < keys.length;) {
-        const from = holds.holds.length;
-        const reentered = this.#reenter(call, keys[from] as string);
-        if (reentered !== undefined) {
-          holds.holds.push(reentered);
-          continue;
-        }
-        const waiters = this.#requestTogether(call, keys, keys.slice(from, from + size), caller);
-        for (const waiter of waiters) holds.holds.push(await waiter.promise);
-        // Keeps the number of withdrawn requests linear when many keys are contended.
-        size = 2 * waiters.length + 1;
-      }
-      holds.start();
-      return holds;
-    } catch (error) {
-      // Not awaited: `wait` bounds the call even if the store has stopped replying.
-      void holds.release();
-      throw error;
-    }
-  }
-
-  /** Acquires a single key, for code that needs access to the hold and its lease. */
+  /** Acquires a single key, for the `@nestjs/locks` adapter and the conformance suite, which work on the hold. */
   async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
     const hold = await this.#enqueue(backend, request, new Caller(this.#context)).promise;
     hold.start();
@@ -287,10 +242,19 @@ export class LockEngine implements LockTelemetrySource {
   /**
    * Lists the keys that are currently held.
    *
+   * @throws LockOptionsError if the store cannot list its keys
    * @throws LockUnavailableError if the store fails
    */
-  list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
-    return callStore(backend, `${request.prefix}*`, async () => (await backend.store.list?.(request)) ?? []);
+  async list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
+    const { name, store } = backend;
+    const list = store.list?.bind(store);
+    if (list === undefined) {
+      throw optionError(
+        'list()',
+        `the store "${name}" (${store.name}) cannot list its keys. Use inspect() for a single key`,
+      );
+    }
+    return callStore(backend, `${request.prefix}*`, () => list(request));
   }
 
   /** @throws LockUnavailableError if the store fails */
@@ -338,13 +302,44 @@ export class LockEngine implements LockTelemetrySource {
     this.#isClosed = true;
     this.claims.close();
     // Waiters first, so that a lock that an abort listener releases is not handed off to one.
-    for (const queue of this.#allQueues()) queue.shutDown();
-    for (const hold of this.holds) hold.shutDown();
+    for (const queue of this.allQueues()) queue.shutDown();
+    for (const hold of this.#allHolds()) hold.shutDown();
     // A request in flight may still win its key, which must be released while the store is open.
     await this.#context.pending.idle();
-    for (const queue of this.#allQueues()) queue.close();
+    for (const queue of this.allQueues()) queue.close();
     await this.#context.cleaner.close();
     await Promise.allSettled([...this.#backends.values()].map((backend) => backend.close()));
+  }
+
+  /** Acquires all keys of a call or none, under one deadline. */
+  async #acquireAll(call: LockCall): Promise<HoldSet> {
+    const { backend, options } = call;
+    // Every process takes keys in the same order, which rules out circular waits.
+    const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
+    const caller = new Caller(this.#context);
+    const holds = new HoldSet(this.#context, backend, keys, caller);
+    if (!options.enabled) return holds;
+
+    try {
+      for (let size = keys.length; holds.holds.length < keys.length;) {
+        const from = holds.holds.length;
+        const reentered = this.#reenter(call, keys[from] as string);
+        if (reentered !== undefined) {
+          holds.holds.push(reentered);
+          continue;
+        }
+        const waiters = this.#requestTogether(call, keys, keys.slice(from, from + size), caller);
+        for (const waiter of waiters) holds.holds.push(await waiter.promise);
+        // Keeps the number of withdrawn requests linear when many keys are contended.
+        size = 2 * waiters.length + 1;
+      }
+      holds.start();
+      return holds;
+    } catch (error) {
+      // Not awaited: `wait` bounds the call even if the store has stopped replying.
+      void holds.release();
+      throw error;
+    }
   }
 
   #handleOf(holds: HoldSet): Lock {
@@ -419,8 +414,8 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   #activities(): Activity[] {
-    const waiters = this.#allQueues().flatMap((queue) => queue.allWaiters);
-    return [...waiters, ...this.holds, ...this.#context.releasing, ...this.#tasks];
+    const waiters = this.allQueues().flatMap((queue) => queue.allWaiters);
+    return [...waiters, ...this.#allHolds(), ...this.#context.releasing, ...this.#tasks];
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {
@@ -436,7 +431,12 @@ export class LockEngine implements LockTelemetrySource {
     return this.#queues.get(backend) as KeyMap<KeyQueue>;
   }
 
-  #allQueues(): KeyQueue[] {
+  /** Returns the holds that are neither released nor lost. */
+  #allHolds(): Hold[] {
+    return this.allQueues().flatMap((queue) => queue.holds);
+  }
+
+  private allQueues(): KeyQueue[] {
     return [...this.#queues.values()].flatMap((queues) => queues.values());
   }
 }

@@ -91,7 +91,7 @@ export interface LockJson {
 export type LockBody<T> = (lock: Lock) => T | Promise<T>;
 
 /** The internal object that a `LockHandle` delegates to. */
-export type HeldLock = Omit<Lock, 'toJSON' | typeof Symbol.asyncDispose>;
+export type HeldLock = Omit<Lock, 'held' | 'toJSON' | typeof Symbol.asyncDispose> & { checkHeld(): boolean };
 
 const INSPECT = Symbol.for('nodejs.util.inspect.custom');
 
@@ -123,7 +123,8 @@ export class LockHandle implements Lock {
   }
 
   get held(): boolean {
-    return this.#lock.held;
+    // An expired lock ends here, so that `signal` agrees with the result and no late renewal can reverse it.
+    return this.#lock.checkHeld();
   }
 
   remaining(): number {

@@ -169,8 +169,9 @@ export class Waiter implements Queued<Waiter>, Activity {
     return this.caller.since + this.request.wait;
   }
 
-  get #holdingAncestor(): Hold | undefined {
-    return this.#ancestors.find(({ held }) => held);
+  /** Returns a hold of the key in the same call chain that is still valid. */
+  #checkAncestors(): Hold | undefined {
+    return this.#ancestors.find((hold) => hold.checkHeld());
   }
 
   get #about() {
@@ -199,7 +200,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   #warnOfNesting(): void {
-    if (this.#holdingAncestor) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
+    if (this.#checkAncestors()) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
   }
 
   /** Emits the event for a refusal, and returns its error. */
@@ -210,7 +211,7 @@ export class Waiter implements Queued<Waiter>, Activity {
       case 'cancelled':
         return refusal.reason;
       case 'contended': {
-        const ancestor = this.#holdingAncestor;
+        const ancestor = this.#checkAncestors();
         if (ancestor && !this.request.handlesContention)
           return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
         const { holder, maxWaiters, retryIn } = refusal;

@@ -12,7 +12,7 @@ export interface Placeholder {
   readonly next: string;
 }
 
-export interface Template {
+interface Template {
   readonly start: string;
   readonly placeholders: readonly Placeholder[];
 }

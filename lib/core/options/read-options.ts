@@ -92,7 +92,7 @@ function unknownOption(
   {
     prefix = '',
     suggestion = nearest(name, known),
-  }: { readonly prefix?: string; readonly suggestion?: string | undefined } = {},
+  }: { readonly prefix?: string; readonly suggestion?: string | undefined },
 ): LockOptionsError {
   const names = known.map((each) => prefix + each).join(', ');
   const hint = suggestion === undefined ? '' : ` Did you mean "${prefix}${suggestion}"?`;

@@ -3,7 +3,7 @@ import type { Backend } from '../engine/backend.js';
 import { fencingToken } from '../engine/hand-off.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import { CLAIM_PREFIX } from '../jobs/tick.js';
-import { optionError, readOptions, rules, type RulesFor } from '../options/index.js';
+import { readOptions, rules, type RulesFor } from '../options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
 export interface LockHolder {
@@ -63,13 +63,6 @@ export async function inspect(engine: LockEngine, backend: Backend, key: string)
 }
 
 export async function list(engine: LockEngine, backend: Backend, request: ListRequest): Promise<LockInspection[]> {
-  const { name, store } = backend;
-  if (store.list === undefined) {
-    throw optionError(
-      'list()',
-      `the store "${name}" (${store.name}) cannot list its keys. Use inspect() for a single key`,
-    );
-  }
   const found = await engine.list(backend, { ...request, exclude: CLAIM_PREFIX });
   return found.map((each) => toInspection(engine, backend, each.key, each));
 }

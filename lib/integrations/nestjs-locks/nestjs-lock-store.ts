@@ -90,7 +90,7 @@ export class NestjsLockStore {
 
   async renew(key: string, owner: string, ttl: number): Promise<boolean> {
     const hold = this.holds.get(idOf(key, owner));
-    if (!hold?.held) return false;
+    if (!hold?.checkHeld()) return false;
     const wanted = isTtl(ttl, 'ttl', 'renew()');
     const notRenewed = (cause: unknown) =>
       new LockUnavailableError(`"${key}" was not renewed: ${hold.backend.failure(cause)}`, { key, cause });
@@ -107,7 +107,7 @@ export class NestjsLockStore {
   async release(key: string, owner: string): Promise<boolean> {
     const id = idOf(key, owner);
     const hold = this.holds.get(id);
-    if (!hold?.held) return false;
+    if (!hold?.checkHeld()) return false;
     this.forget(id, hold);
     return hold.release();
   }

@@ -1,6 +1,6 @@
 import type { Meter, Tracer } from '@opentelemetry/api';
 import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/lock-telemetry.js';
-import { loadPackage, optionalPackage, type OptionalPackage } from '../../core/load-package.js';
+import { loadPackage, optionalPackage } from '../../core/load-package.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { describeLocks } from './attributes.js';
 import { levelTracer, meterEvents } from './lock-metrics.js';
@@ -56,7 +56,11 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry
   return {
     integration: 'opentelemetry',
     attach: async (source: LockTelemetrySource) => {
-      const api = await loadApi();
+      const api = await loadPackage<OpenTelemetryApi>(
+        shape.callSite,
+        installed,
+        'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.',
+      );
       const describe = describeLocks(source);
       let tracer: LockTracer | undefined;
       if (spans) {
@@ -70,13 +74,4 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry
       if (tracer !== undefined) source.trace(tracer);
     },
   };
-}
-
-/** @throws LockOptionsError when `@opentelemetry/api` is not installed, or cannot be loaded */
-export function loadApi(library: OptionalPackage = installed): Promise<OpenTelemetryApi> {
-  return loadPackage(
-    'openTelemetry()',
-    library,
-    'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.',
-  );
 }

@@ -73,7 +73,7 @@ export class LockHealthIndicator {
     );
     const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
     const health = result({ status, stores: Object.fromEntries(found) });
-    const failure = status === 'down' ? await failureForTerminus10(key, health) : undefined;
+    const failure = status === 'down' ? failureForTerminus10(await loadTerminus(), key, health) : undefined;
     if (failure !== undefined) throw failure;
     return health;
   }
@@ -126,12 +126,7 @@ function ping(request: () => Promise<unknown>, timeout: number): Promise<PingRes
  * Returns the error to throw for a failed check with Terminus 10, which treats any returned result as healthy. Returns
  * `undefined` for later versions, which respond to a thrown error with 500.
  */
-export async function failureForTerminus10(
-  key: string,
-  result: object,
-  load: () => Promise<object> = loadTerminus,
-): Promise<Error | undefined> {
-  const terminus = await load();
+export function failureForTerminus10(terminus: object, key: string, result: object): Error | undefined {
   if (!('HealthCheckError' in terminus) || 'HealthIndicatorService' in terminus) return undefined;
   const { HealthCheckError } = terminus as { HealthCheckError: new (message: string, causes: object) => Error };
   return new HealthCheckError(`${key} is down`, result);

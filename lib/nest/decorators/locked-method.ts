@@ -80,7 +80,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     withLock(method, unsubscribed) {
       const withLock = async (body: LockBody<unknown>): Promise<unknown> => {
         const runtime = ref.current ?? (await ref.started(callSite));
-        const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.signal : undefined;
+        const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
         const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
         const options = optionsFor(locked, runtime, request?.context, args);
         return await runtime.withLock(keys, options, body, { signal, bodySignal, endless });

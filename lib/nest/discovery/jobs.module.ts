@@ -63,6 +63,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
         `ScheduleModule is missing, so nothing runs ${[...missed].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
       );
     }
+    // "Declared": the scheduler starts its jobs later, and leaves out those that its options or `disabled` turn off.
     const lines = this.scheduled.map(
       ({ job, instance, schedule }) =>
         `The job "${job.key.resolve(instance)}" is declared to run ${schedule.description}.`,

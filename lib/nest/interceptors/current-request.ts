@@ -45,14 +45,19 @@ export class CurrentRequest {
     return this.outer?.hasFailed ?? this.#hasFailed;
   }
 
-  /** The signal for `abortOnDisconnect`. It aborts when the request is abandoned, or its HTTP client disconnects. */
-  get signal(): AbortSignal {
+  /**
+   * Starts to watch the client, once, for `abortOnDisconnect`. The signal aborts when the request is abandoned, or its
+   * HTTP client disconnects.
+   */
+  watchDisconnect(): AbortSignal {
     if (this.#controller !== undefined) return this.#controller.signal;
     const { signal } = (this.#controller = new AbortController());
     const abort = (): void => this.#abort();
     if (this.isAbandoned || isClientGone(this.context)) abort();
     else if (!this.#isFinished)
-      this.#stopListening = this.outer ? onAbort(this.outer.signal, abort) : onClientGone(this.context, abort);
+      this.#stopListening = this.outer
+        ? onAbort(this.outer.watchDisconnect(), abort)
+        : onClientGone(this.context, abort);
     return signal;
   }
 

@@ -23,7 +23,7 @@ export function engine(suite: ConformanceSuite): void {
               lastToken = hold.fencingToken;
             }
             await new Promise(setImmediate);
-            assert.ok(hold.held);
+            assert.ok(hold.checkHeld());
             holders -= 1;
             assert.equal(await hold.release(), true);
           }
@@ -57,11 +57,11 @@ export function engine(suite: ConformanceSuite): void {
       const first = await a.acquire(key, { ttl });
       const waiting = b.acquire(key, { ttl, wait: Infinity });
       await sleep(ttl * 1.2);
-      assert.ok(first.held);
+      assert.ok(first.checkHeld());
       assert.equal(await context.isTaken(c.store, key), true);
       assert.equal(await first.release(), true);
       const second = await context.completes(waiting, 'the second hold');
-      assert.ok(second.held);
+      assert.ok(second.checkHeld());
       assert.equal(await second.release(), true);
       assert.deepEqual([...a.lost, ...b.lost], []);
     });
@@ -83,7 +83,7 @@ export function engine(suite: ConformanceSuite): void {
       const remaining = await hold.extend();
       assert.ok(remaining > 0 && remaining <= ttl, `${remaining} ms remain`);
       const successor = await context.completes(b.acquire(key), 'the successor');
-      assert.equal(hold.held, false);
+      assert.equal(hold.checkHeld(), false);
       assert.equal(await hold.release(), false);
       assert.equal(await successor.release(), true);
     });
@@ -164,7 +164,7 @@ export function engine(suite: ConformanceSuite): void {
       const { signal } = hold;
       await context.completes(a.engine.close(context.ms(100)), 'close()');
       assert.ok(signal.aborted);
-      assert.equal(hold.held, false);
+      assert.equal(hold.checkHeld(), false);
       await context.completes(b.acquire(key), 'the key to be free');
       assert.equal(await hold.release(), false);
     });
@@ -201,7 +201,7 @@ export function engine(suite: ConformanceSuite): void {
         const calls = Promise.all([duringOutage(), isUnavailable(waiter, key, context.ms(5_000))]);
         const [end] = await context.completes(calls, 'all calls to fail');
         await context.eventually(() => expiring.signal.aborted, 'the lease to expire');
-        assert.equal(expiring.held, false);
+        assert.equal(expiring.checkHeld(), false);
 
         await end();
         // The key is free only if the failed release is repeated.
@@ -244,7 +244,7 @@ export function engine(suite: ConformanceSuite): void {
         await context.eventually(() => storeHold.validUntil > validUntil, 'a renewal');
         await context.eventually(() => succeeds(a.store.inspect(key)), 'the store to recover');
         await context.waiters(a.store, key, 2);
-        assert.ok(hold.held);
+        assert.ok(hold.checkHeld());
         assert.equal(await hold.release(), true);
         await context.completes(Promise.all(waiting), 'both waiters');
       },

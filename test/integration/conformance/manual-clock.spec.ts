@@ -43,15 +43,15 @@ test("an engine's leases, renewals and waits follow the manual clock", async () 
     b!.acquire(b!.backend('default', 'test'), { ...REQUEST, ttl: 30_000, wait: 3_600_000 }),
   ).rejects.toMatchObject({ code: 'LOCK_CONTENDED', waited: 3_600_000 });
   await clock.advance(3_599_999);
-  expect(hold.held).toBe(true);
+  expect(hold.checkHeld()).toBe(true);
   await clock.advance(1);
   await refused;
   expect(await hold.release()).toBe(true);
 
   const left = await a!.acquire(a!.backend('default', 'test'), { ...REQUEST, renew: false, ttl: 30_000, wait: 0 });
   await clock.advance(29_000);
-  expect(left.held).toBe(true);
+  expect(left.checkHeld()).toBe(true);
   await clock.advance(1_000);
-  expect(left.held).toBe(false);
+  expect(left.checkHeld()).toBe(false);
   expect(await store.inspect('key')).toBeUndefined();
 });

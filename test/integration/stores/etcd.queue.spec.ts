@@ -9,7 +9,7 @@ import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { request, take } from '../../support/stores/redis/redis-requests.js';
-import { TestEngine } from '../../support/test-engine.js';
+import { asLock, TestEngine } from '../../support/test-engine.js';
 import { nextTurn, until } from '../../support/time.js';
 import {
   backend,
@@ -275,7 +275,7 @@ describe('guardTxn()', () => {
     await take(store, key);
     for (const lock of [await memory.acquire(key), await memory.acquire('another')]) {
       const refused = { code: 'LOCK_OPTIONS', message: expect.stringContaining('belongs to another store') };
-      expect(() => store.guardTxn(lock)).toThrow(expect.objectContaining(refused));
+      expect(() => store.guardTxn(asLock(lock))).toThrow(expect.objectContaining(refused));
     }
     for (const [wrong, shown] of [
       [{}, 'an object (Object)'],

@@ -298,7 +298,7 @@ it('keeps a lock when all connections are killed, and recovers', async () => {
   await until(() => backend.proxy.connections === 0);
   // A release that is sent on a dead connection returns false.
   await until(() => process.store.inspect(key).then(Boolean, () => false));
-  expect(hold.held).toBe(true);
+  expect(hold.checkHeld()).toBe(true);
   expect(hold.signal.aborted).toBe(false);
   expect(await hold.release()).toBe(true);
   await (await process.acquire(key)).release();

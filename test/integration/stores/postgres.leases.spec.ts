@@ -78,7 +78,7 @@ test('a lock is independent of an open transaction on the same pool', async () =
       await client.query('SELECT pg_sleep(0.05)');
       inside -= 1;
       await client.query('ROLLBACK');
-      expect(hold.held).toBe(true);
+      expect(hold.checkHeld()).toBe(true);
       expect(await hold.release()).toBe(true);
     } finally {
       client.release();
@@ -121,7 +121,7 @@ test('keeps a lock when an administrator terminates all sessions, and recovers',
   await killSessions();
   // A release that is sent on a dead connection returns false.
   await until(() => locks.store.inspect(key).then(Boolean, () => false));
-  expect(hold.held).toBe(true);
+  expect(hold.checkHeld()).toBe(true);
   expect(await hold.release()).toBe(true);
   expect(signal.aborted).toBe(false);
   const next = await locks.acquire(key);
@@ -138,7 +138,7 @@ test('session timeouts of the pool interrupt neither a holder nor a waiter', asy
   const waiting = b.acquire(key, { wait: Infinity });
   await untilQueued(a.store, key);
   await sleep(limits.lock_timeout + 100);
-  expect(hold.held).toBe(true);
+  expect(hold.checkHeld()).toBe(true);
   expect(await hold.release()).toBe(true);
   const next = await waiting;
   expect(await next.release()).toBe(true);

@@ -29,7 +29,7 @@ const commands = {
   },
 
   async holds(): Promise<boolean> {
-    return last?.held ?? false;
+    return last?.checkHeld() ?? false;
   },
 
   async crowd(key: string, callers: number, duration: number): Promise<Turn[]> {

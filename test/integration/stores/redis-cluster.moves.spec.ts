@@ -65,7 +65,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
     await until(async () => (await holder.store.inspect(fixture.key))?.waiters === 1);
     await cluster.moveSlotOf(fixture.lockName());
     await sleep(3_200);
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     expect(holder.lost).toEqual([]);
     expect(await hold.release()).toBe(true);
     const next = await waiting;
@@ -98,7 +98,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
     const holds = await Promise.all(keys.map((key) => process.acquire(key, { ttl: 3_000 })));
     for (const key of keys.slice(0, 20)) await cluster.moveSlotOf(fixture.lockName(key));
     await sleep(3_200);
-    expect(holds.filter(({ held }) => !held)).toEqual([]);
+    expect(holds.filter((hold) => !hold.checkHeld())).toEqual([]);
     expect(await Promise.all(holds.map((hold) => hold.release()))).toEqual(keys.map(() => true));
     expect(process.lost).toEqual([]);
   });
@@ -143,7 +143,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
     await sleep(1_500);
     await cluster.finishMoving(fixture.slotOf());
     expect(await (await waits).release()).toBe(true);
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     expect(holder.lost).toEqual([]);
     expect(await hold.release()).toBe(true);
     for (const key of [held, ...free]) {
@@ -183,7 +183,7 @@ describe.each(families)('a changing cluster with %s', (family) => {
       return performance.now() + remaining > changed + 12_000;
     };
     await until(renewedSince, 12_000);
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     expect(await hold.release()).toBe(true);
     const fences = [hold.fencingToken];
     // In any order: a queue expires while nobody can poll it, and its waiters then queue again.

@@ -85,7 +85,7 @@ describe.each(['stopped', 'black-holed'])('while calls keep arriving and the ser
     await until(async () => !(await callAll(`healed-${(attempt += 1)}`, 5_000)).includes(false));
     for (const { commands, holds } of processes) {
       await until(() => commands.filter((command) => /^PEXPIRE \{?lock::held/.test(command)).length >= 2);
-      expect(holds.map(({ held }) => held)).toEqual([true, true]);
+      expect(holds.map((hold) => hold.checkHeld())).toEqual([true, true]);
       expect(commands.filter((command) => /^H?SET \S*gone-/.test(command)).length).toBe(0);
     }
     // Each store has a connection for requests and one to replace it. The lock stores also have a subscriber.

@@ -7,7 +7,7 @@ import { type ZookeeperLockStore } from '../../../lib/stores/coordination/zookee
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
-import { TestEngine } from '../../support/test-engine.js';
+import { asLock, TestEngine } from '../../support/test-engine.js';
 import { nextTurn, until } from '../../support/time.js';
 import {
   backend,
@@ -144,7 +144,7 @@ describe('the queue', () => {
     const lost = once(hold.signal, 'abort');
     await remove(`${root}/${keyNode(key)}/${(await entries(root, key))[0]}`);
     await lost;
-    expect(hold.held).toBe(false);
+    expect(hold.checkHeld()).toBe(false);
     expect(await hold.release()).toBe(false);
   });
 
@@ -206,17 +206,17 @@ describe('a guarded transaction', () => {
     const key = newKey();
     const [{ acquire, store }, second] = [bound(await engine({ root })), bound(await engine({ root }))];
     const hold = await acquire(key);
-    const guard = store.guardTxn(hold);
+    const guard = store.guardTxn(asLock(hold));
     expect(await write(guard, '1')).toBe('done');
     // The node is deleted before this process can notice it.
     await second.store.forceRelease(key);
     const next = await second.acquire(key);
     expect(await write(guard, '2')).toBe('refused (-101)');
-    expect(await write(second.store.guardTxn(next), '3')).toBe('done');
-    await until(() => !hold.held);
-    expect(() => store.guardTxn(hold)).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
+    expect(await write(second.store.guardTxn(asLock(next)), '3')).toBe('done');
+    await until(() => !hold.checkHeld());
+    expect(() => store.guardTxn(asLock(hold))).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
     await next.release();
-    expect(() => second.store.guardTxn(next)).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
+    expect(() => second.store.guardTxn(asLock(next))).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
   });
 
   test('recognizes the locks of its own store, even after a local hand-off', async () => {
@@ -226,21 +226,21 @@ describe('a guarded transaction', () => {
     const hold = await one.acquire(key);
     const foreign = await other.acquire(key);
     const waiting = one.acquire(key);
-    expect(() => one.store.guardTxn(foreign)).toThrow(expect.objectContaining({ code: LockErrorCode.Options }));
+    expect(() => one.store.guardTxn(asLock(foreign))).toThrow(expect.objectContaining({ code: LockErrorCode.Options }));
     const memory = new TestEngine(memoryStore());
     cleanUps.push(() => memory.close());
     const elsewhere = [await other.acquire(newKey()), await memory.acquire(key), await memory.acquire(newKey())];
     for (const lock of elsewhere) {
       const refused = { code: LockErrorCode.Options, message: expect.stringContaining('belongs to another store') };
-      expect(() => one.store.guardTxn(lock)).toThrow(expect.objectContaining(refused));
+      expect(() => one.store.guardTxn(asLock(lock))).toThrow(expect.objectContaining(refused));
     }
     expect(() => one.store.guardTxn({} as never)).toThrow(
       expect.objectContaining({ code: LockErrorCode.Options, message: expect.stringContaining('an object (Object)') }),
     );
     await hold.release();
     const next = await waiting;
-    expect(() => one.store.guardTxn(hold)).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
-    expect(await write(one.store.guardTxn(next), '4')).toBe('done');
+    expect(() => one.store.guardTxn(asLock(hold))).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
+    expect(await write(one.store.guardTxn(asLock(next)), '4')).toBe('done');
   });
 });
 

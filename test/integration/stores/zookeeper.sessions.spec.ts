@@ -33,7 +33,7 @@ describe('a session', () => {
     const { signal } = hold;
     backend.proxy.blackHole();
     await until(async () => (await entries(root, key)).length === 0);
-    expect(hold.held).toBe(false);
+    expect(hold.checkHeld()).toBe(false);
     expect(signal.aborted).toBe(true);
     expect(await hold.release()).toBe(false);
     backend.proxy.heal();
@@ -109,11 +109,11 @@ describe('a session', () => {
     const { acquire } = bound(await engine({ root, ...SHORT }));
     const hold = await acquire(key);
     block(SHORT.sessionTimeout);
-    expect(hold.held).toBe(false);
+    expect(hold.checkHeld()).toBe(false);
     expect(() => hold.throwIfLost()).toThrow(expect.objectContaining({ code: LockErrorCode.Lost }));
     expect(await hold.release()).toBe(false);
     const next = await acquire(key, { wait: 20_000 });
-    expect(next.held).toBe(true);
+    expect(next.checkHeld()).toBe(true);
   });
 
   test('that was presumed expired releases its locks if the server has kept it', async () => {

@@ -11,6 +11,7 @@ import {
 import { LockService } from '../../../lib/lock.service.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
+import { queuesOf } from '../../support/test-engine.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store-client.js';
@@ -74,7 +75,7 @@ export class Process {
   }
 
   get queueCount(): number {
-    return this.#engine.queueCount;
+    return queuesOf(this.#engine).length;
   }
 
   shutDown(timeout: number): Promise<void> {

@@ -2,6 +2,7 @@ import { expect, it } from '@jest/globals';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { Backend } from '../../../lib/core/engine/backend.js';
 import { Cleaner } from '../../../lib/core/engine/cleaner.js';
+import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 
@@ -15,7 +16,7 @@ async function tries(expiry: StoreGuarantees['expiry']): Promise<{ early: number
     return Promise.reject(new Error('no reply'));
   };
   const clock = manualClock();
-  new Cleaner(clock).abandon(new Backend('default', store), 'k', 'owner', 1_000);
+  new Cleaner(clock).abandon(new Backend('default', store, new LockEventHub()), 'k', 'owner', 1_000);
   await clock.advance(5_000);
   const early = asked;
   await clock.advance(15_000);
@@ -40,7 +41,7 @@ function withBacklog(ttl: number) {
     sent.push(key);
     return new Promise((resolve) => clock.after(100, resolve));
   };
-  const [cleaner, backend] = [new Cleaner(clock), new Backend('default', store)];
+  const [cleaner, backend] = [new Cleaner(clock), new Backend('default', store, new LockEventHub())];
   for (let index = 0; index < 1_000; index += 1) cleaner.abandon(backend, `old:${index}`, 'owner', ttl);
   return { clock, cleaner, backend, sent };
 }

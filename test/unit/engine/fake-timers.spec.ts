@@ -13,7 +13,7 @@ it('runs due callbacks after fake timers have been removed', async () => {
   const late: Due = { dueAt: 0, slot: 0 };
   const ran = new Promise<void>((resolve) => {
     const queue = new DueQueue<Due>(systemClock, (time) => {
-      for (const each of queue.takeDue(time)) if (each === late) resolve();
+      for (const each of queue.takeDue(time, Infinity)) if (each === late) resolve();
     });
     jest.useFakeTimers();
     jest.advanceTimersByTime(now);

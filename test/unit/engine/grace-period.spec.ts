@@ -6,7 +6,7 @@ import { Campaign } from '../../../lib/core/runtime/campaign.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, LockShutdownError, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { TestEngine } from '../../support/test-engine.js';
+import { queuesOf, TestEngine } from '../../support/test-engine.js';
 import { elapse, Gate } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
@@ -95,7 +95,7 @@ describe('during the grace period', () => {
     engine.beginShutdown(TIMEOUT);
     expect(await waiting).toEqual(shutdownAt(3_000 + TIMEOUT));
     await elapse(POLL);
-    expect(engine.queueCount).toBe(0);
+    expect(queuesOf(engine)).toHaveLength(0);
   });
 
   it('a shorter wait ends as contended', async () => {
@@ -195,7 +195,7 @@ describe('finishCalls()', () => {
     await elapse(90);
     await held.release();
     await elapse(10);
-    const { storeHold } = engine.holds[0]!.lease;
+    const { storeHold } = queuesOf(engine)[0]!.holds[0]!.lease;
     const release = storeHold.release.bind(storeHold);
     jest.spyOn(storeHold, 'release').mockImplementation((...args) => elapse(100).then(() => release(...args)));
     expect(await finished).toEqual({ at: 300 });

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { getEventListeners } from 'node:events';
 // A fake timer would not carry the async context of its caller.
 import { setImmediate as realSetImmediate } from 'node:timers';
@@ -9,6 +9,8 @@ import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, type Lock, type LockError } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { AsyncContext } from '../../../lib/utils/async-context.js';
+import { queuesOf } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 import { afterBlocking, useVirtualTime } from '../../support/virtual-time.js';
 
@@ -189,7 +191,7 @@ describe('extend', () => {
     const abandon = store.abandon.bind(store);
     const outage = Date.now() + 300;
     store.abandon = (key, owner) => (Date.now() < outage ? Promise.reject(new Error('no reply')) : abandon(key, owner));
-    const acquired = engine.holds[0]?.lease.storeHold;
+    const acquired = queuesOf(engine)[0]?.holds[0]?.lease.storeHold;
     Object.assign(acquired!, { release: () => Promise.reject(new Error('no reply')) });
     expect(await lock.release()).toBe(false);
     await (await locks.acquire('k', { wait: 5_000 })).release();
@@ -222,10 +224,15 @@ describe('nesting', () => {
   it.each([true, false])('retains no earlier locks when work reschedules itself (enabled: %s)', async (enabled) => {
     let rounds = 0;
     let remembered = 0;
+    // What the chain puts into the async context stays in memory for as long as the work that inherits it.
+    const run = jest.spyOn(AsyncContext.prototype, 'run');
+    const lengthOf = (link: unknown): number => (link ? 1 + lengthOf((link as { outer: unknown }).outer) : 0);
+    const chainLength = () => lengthOf(run.mock.lastCall?.[0]);
+    expect(await locks.withLock('a', () => locks.withLock('b', chainLength))).toBe(2);
     const again = async (): Promise<void> =>
       locks.withLock('again', { enabled }, async () => {
         rounds += 1;
-        remembered = engine.chain.depth;
+        remembered = chainLength();
         if (rounds < 20) realSetImmediate(() => void again());
       });
     await again();
@@ -233,9 +240,10 @@ describe('nesting', () => {
     expect(remembered).toBeLessThan(4);
     const depth = await new Promise<number>((resolve) => {
       void locks.withLock('x', async () => {
-        realSetImmediate(() => void locks.withLock('y', async () => resolve(engine.chain.depth)));
+        realSetImmediate(() => void locks.withLock('y', async () => resolve(chainLength())));
       });
     });
+    run.mockRestore();
     expect(depth).toBe(1);
   });
 
@@ -407,8 +415,15 @@ describe('shutdown', () => {
   });
 });
 
+it('refuses to list the keys of a store that cannot list them', async () => {
+  Object.assign(store, { list: undefined });
+  await expect(locks.list()).rejects.toThrow('cannot list its keys');
+});
+
 it('retains no state after locking many keys', async () => {
   for (let i = 0; i < 600; i += 1) await locks.withLock(`k:${i}`, async () => undefined);
   await Promise.all(Array.from({ length: 150 }, (_, i) => locks.withLock(`k:${i % 50}`, () => elapse(0))));
-  expect([engine.holds.length, engine.pendingCount, engine.queueCount]).toEqual([0, 0, 0]);
+  expect(queuesOf(engine)).toHaveLength(0);
+  // Would hang if a request still counted as in flight.
+  await engine.close(0);
 });

@@ -97,9 +97,9 @@ describe('a malformed reply to renew() is unconfirmed: the lock is held until it
     store.onRenewed = (holds) => ((asked += 1), change(holds));
     const hold = await process.acquire(name, { ttl: 300 });
     await elapse(200);
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     await elapse(150);
-    expect(hold.held).toBe(false);
+    expect(hold.checkHeld()).toBe(false);
     expect(asked).toBeLessThan(7);
     expect(lost.map(({ error }) => error.message)).toEqual([expect.stringContaining('lease has expired')]);
     expect(await hold.release()).toBe(false);
@@ -111,7 +111,7 @@ describe('a malformed reply to renew() is unconfirmed: the lock is held until it
     const hold = await process.acquire('k', { ttl: 1_000 });
     store.onRenewed = () => [];
     await expect(hold.extend(2_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    expect(hold.held).toBe(true);
+    expect(hold.checkHeld()).toBe(true);
     expect(await hold.release()).toBe(true);
   });
 });

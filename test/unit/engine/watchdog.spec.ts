@@ -23,7 +23,7 @@ it('renews all due leases in batches of at most 1,000, one batch per event-loop 
   expect(batches.map(({ size }) => size)).toEqual([1_000, 1_000, 200]);
   expect(new Set(batches.map(({ at }) => at)).size).toBe(3);
   for (let third = 0; third < 3; third += 1) await clock.advance(ttl / 3);
-  expect(holds.every(({ held }) => held)).toBe(true);
+  expect(holds.every((hold) => hold.checkHeld())).toBe(true);
   await Promise.all(holds.map((hold) => hold.release()));
   await process.close();
 });

@@ -11,11 +11,11 @@ it('throws for a store that is down only with Terminus 10', async () => {
     }
   }
   const result = { locks: { status: 'down' } };
-  const failure = (terminus: object) => failureForTerminus10('locks', result, async () => terminus);
-  expect(await failure({ HealthCheckError })).toMatchObject({ message: 'locks is down', causes: result });
+  const failure = (terminus: object) => failureForTerminus10(terminus, 'locks', result);
+  expect(failure({ HealthCheckError })).toMatchObject({ message: 'locks is down', causes: result });
   // Terminus 11 exports both, and 12 only the service.
-  expect(await failure({ HealthCheckError, HealthIndicatorService: class {} })).toBeUndefined();
-  expect(await failure({ HealthIndicatorService: class {} })).toBeUndefined();
-  expect(await failure({})).toBeUndefined();
-  expect(await failureForTerminus10('locks', result)).toBeUndefined();
+  expect(failure({ HealthCheckError, HealthIndicatorService: class {} })).toBeUndefined();
+  expect(failure({ HealthIndicatorService: class {} })).toBeUndefined();
+  expect(failure({})).toBeUndefined();
+  expect(failure(await import('@nestjs/terminus'))).toBeUndefined();
 });

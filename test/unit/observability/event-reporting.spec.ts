@@ -1,4 +1,4 @@
-import { beforeEach, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
 import { LockContendedError, LockLostError, type StoreGuarantees } from '../../../lib/index.js';
@@ -18,8 +18,11 @@ beforeEach(() => {
   time = 0;
   const levels = ['fatal', 'error', 'warn', 'log', 'debug', 'verbose'];
   const logger = Object.fromEntries(levels.map((level) => [level, (line: string) => lines.push([level, line])]));
-  logLockEvents(events, logger as unknown as Logger, () => time);
+  logLockEvents(events, logger as unknown as Logger);
+  jest.spyOn(performance, 'now').mockImplementation(() => time);
 });
+
+afterEach(() => void jest.restoreAllMocks());
 
 it('logs nothing during normal operation', () => {
   events.emit('acquired', { ...about, waited: 1, handedOff: false });
