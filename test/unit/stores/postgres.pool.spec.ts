@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate as turn } from 'node:timers/promises';
-import { beforeEach, expect, test } from '@jest/globals';
+import { beforeEach, expect, jest, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
@@ -87,11 +87,14 @@ test('a connection that ends while it is handed to the next caller is replaced',
 });
 
 test('connect() times out if the server ends every connection', async () => {
-  doomed = Infinity;
+  doomed = 100;
+  // Each attempt takes a second.
+  const now = jest.spyOn(performance, 'now').mockImplementation(() => made.length * 1_000);
   const error: unknown = await poolOf(2)
-    .connect(50)
+    .connect(20_000)
     .catch((reason: unknown) => reason);
-  expect(error).toMatchObject({ code: LockErrorCode.Store, message: expect.stringContaining('within 50 ms') });
+  now.mockRestore();
+  expect(error).toMatchObject({ code: LockErrorCode.Store, message: expect.stringContaining('within 20000 ms') });
   expect(unheard).toEqual([]);
 });
 
