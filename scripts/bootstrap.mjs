@@ -1,7 +1,7 @@
 // Installs missing packages, so that every npm script works in a fresh clone. Writes to stderr only.
 //
 // Usage: node scripts/bootstrap.mjs [--demo] [--build] [--sqlite]
-//   --demo    in a fresh clone, omit devDependencies. The dependencies of tools/demo suffice to build and run the demo
+//   --demo    in a fresh clone, omit devDependencies. The packages of tools/demo suffice for the demo and the sample
 //   --build   build dist if it is older than the sources
 //   --sqlite  download or compile the native addon of better-sqlite3
 import { spawnSync } from 'node:child_process';
