@@ -18,8 +18,8 @@ interface Variant {
   readonly options?: object;
 }
 
-// One client for each driver. The other specs of this topology run ioredis 6.
 const variants: Record<string, Variant> = {
+  ioredis: { family: 'ioredis6' },
   // With the client's keyPrefix, each lock must still share a slot with its queue and its counter.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
@@ -50,7 +50,7 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
   }
 
   storeConformance('redis', {
-    groups: name === 'ioredis5' ? 'all' : 'store',
+    groups: name === 'ioredis' ? 'all' : 'store',
     clientSettings: 'not applicable: a reply is read as that of a single server, with which this is tried',
     createStore,
     createRefused: () => createStore(REFUSED_TIMEOUT_MS, [REFUSED]),

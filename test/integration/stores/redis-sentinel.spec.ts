@@ -18,8 +18,8 @@ interface Variant {
   readonly options?: object;
 }
 
-// One client for each driver. The other specs of this topology run ioredis 6.
 const variants: Record<string, Variant> = {
+  ioredis: { family: 'ioredis6' },
   // With the client's keyPrefix, each lock must still map to a single Redis key.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
