@@ -2,7 +2,7 @@
 // `--import tsx`.
 import { RedisSentinel } from '../../servers/redis/redis-sentinel.ts';
 
-const set = await RedisSentinel.start({ downAfter: 500 });
+const set = await RedisSentinel.start();
 
 const calls = {
   /** The master's process, for whoever kills it at a moment of its own choice. */

@@ -119,6 +119,9 @@ export class RedisSentinel {
     };
     await eventually('a replica to be promoted', replaced, () => this.#logs());
     await this.#giveUpAfter(CALM);
+    // If this process and its proxies have stalled meanwhile, a second failover may have begun.
+    const settled = async (): Promise<boolean> => (await replaced()) && this.#keeps(node!, old);
+    await eventually('the sentinels to keep the new master', settled, () => this.#logs());
     return node!;
   }
 
@@ -174,6 +177,15 @@ export class RedisSentinel {
     };
     const all = async (): Promise<boolean> => (await Promise.all(this.watchers.map(seen))).every(Boolean);
     await eventually('the sentinels to know the whole set', all, () => this.#logs());
+  }
+
+  /** Whether no sentinel is replacing `master`. The one that leads the failover lists `old` until it has finished. */
+  async #keeps(master: RedisSentinelNode, old: RedisSentinelNode): Promise<boolean> {
+    const views = await Promise.all(this.watchers.map(({ port }) => ask(port, 'SENTINEL', 'MASTER', this.name)));
+    return (views as string[][]).every((view) => {
+      const port = Number(field(view, 'port'));
+      return port === old.proxy.port || (port === master.proxy.port && !/down|failover/.test(field(view, 'flags')!));
+    });
   }
 
   async #giveUpAfter(ms: number): Promise<void> {
