@@ -315,7 +315,6 @@ async function serverRecord(
   { key, table, retain }: RecordRequest,
 ): Promise<OnceRecord> {
   const lock = () => lockInSession(session, `once:${key}`, settings);
-  const inTurn = (send: () => Promise<unknown>) => afterOthers(session.connection, send);
   const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
   const identity = await identify(new TransactionLock(session, key, settings), sql).catch(async (error: unknown) => {
@@ -328,12 +327,13 @@ async function serverRecord(
     table,
     async read() {
       await lock();
+      // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
       const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
-      await reserve(() => inTurn(() => session.execute(insert)), key);
-      const row = firstRow(await inTurn(() => session.query(sql.read(table, id))), CALL_SITE);
+      await reserve(() => session.execute(insert), key);
+      const row = firstRow(await session.query(sql.read(table, id)), CALL_SITE);
       return row && readColumn(row, 'result', key);
     },
-    write: (stored) => inTurn(() => session.execute(sql.write(table, id, stored, retain))),
+    write: (stored) => session.execute(sql.write(table, id, stored, retain)),
   };
 }
 

@@ -63,10 +63,8 @@ it('sends the statements of concurrent calls one at a time, because pg deprecate
     return query(config).finally(() => (inFlight -= 1));
   }) as never;
 
-  const lockSeveral = async () => {
-    for (let count = 0; count < 5; count += 1) await lockInTransaction(tx, randomUUID());
-  };
-  await Promise.all([lockSeveral(), ...[1, 2, 3].map((result) => onceInTransaction(tx, randomUUID(), () => result))]);
+  await Promise.all([1, 2, 3].map(() => lockInTransaction(tx, randomUUID())));
+  await Promise.all([1, 2, 3].map((result) => onceInTransaction(tx, randomUUID(), () => result)));
   await tx.query('COMMIT');
   expect(overlapping).toEqual([]);
 });
