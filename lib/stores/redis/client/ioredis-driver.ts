@@ -47,7 +47,7 @@ interface IoredisOptions {
   readonly path?: string;
   readonly tls?: unknown;
   readonly name?: string;
-  readonly sentinels?: readonly unknown[];
+  readonly sentinels?: readonly Pick<IoredisOptions, 'host' | 'port'>[];
   readonly sentinelCommandTimeout?: number;
   readonly keyPrefix?: string;
 }
@@ -131,7 +131,8 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 
   get address(): string {
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
-    if (sentinels) return `sentinel ${name ?? ''}`;
+    const [sentinel] = sentinels ?? [];
+    if (sentinel) return `sentinel ${sentinel.host ?? 'localhost'}:${sentinel.port ?? 26379} (master ${name ?? ''})`;
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
   }
 

@@ -146,10 +146,10 @@ export async function readInfo(
 ): Promise<string> {
   const { driver, address } = connection;
   const unlessRefused = (error: unknown) => (driver.ready ? '' : Promise.reject(error));
-  const send = async () => (await driver.node(key)).command('INFO', section).catch(unlessRefused);
+  const send = async () => (await driver.node(key)).command('INFO', section);
   try {
     await connection.ready(key, { timeout });
-    return String(await connection.request(send, key, timeout));
+    return String(await connection.request(() => send().catch(unlessRefused), key, timeout));
   } catch (cause) {
     throw new LockStoreError(`redis at ${address} did not reply to INFO`, { cause });
   }
