@@ -4,6 +4,7 @@ import { LockErrorCode } from '../../lib/core/errors/index.js';
 import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
 import type { RedisStoreOptions } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
+import { until } from '../support/time.js';
 import { clientFamily } from '../support/stores/redis/redis-clients.js';
 import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../support/stores/redis/redis-sentinel-fixture.js';
@@ -121,6 +122,16 @@ async function tellOthersEvery(ms: number): Promise<void> {
   for (const { port } of set.sentinels) await ask(port, 'SENTINEL', 'DEBUG', 'PUBLISH-PERIOD', String(ms));
 }
 
+/** Also waits until every sentinel has announced the new master, because ioredis reconnects at an announcement. */
+async function failover() {
+  const promoted = await set.failover();
+  for (const { port } of set.sentinels) {
+    const view = () => ask(port, 'SENTINEL', 'MASTER', set.name) as Promise<string[]>;
+    await until(async () => (await view()).includes(String(promoted.proxy.port)));
+  }
+  return promoted;
+}
+
 describe('a master that is replaced while it lives, and does not know of it for seconds', () => {
   beforeEach(() => tellOthersEvery(2_000));
   afterEach(() => tellOthersEvery(250));
@@ -139,7 +150,7 @@ describe('a master that is replaced while it lives, and does not know of it for 
 
   it('goes on granting locks to a process that is cut off from the sentinels: they are held twice', async () => {
     const a = await startCutOff();
-    const promoted = await set.failover();
+    const promoted = await failover();
     const b = await fixture.start('ioredis6');
     const stale = await a.acquire(key, { ttl: TTL, wait: 0 });
     expect(await fixture.valueOn(promoted, key)).toBe('null');
@@ -154,7 +165,7 @@ describe('a master that is replaced while it lives, and does not know of it for 
 
   it('is left at once by ioredis', async () => {
     const a = await fixture.start('ioredis6');
-    const promoted = await set.failover();
+    const promoted = await failover();
     const b = await fixture.start('ioredis6');
     const hold = await a.acquire(key, { ttl: TTL, wait: WAIT });
     expect(await fixture.valueOn(promoted, key)).toContain(':');
@@ -164,7 +175,7 @@ describe('a master that is replaced while it lives, and does not know of it for 
 
   it('has no replicas left to confirm a lock: waitReplicas refuses it', async () => {
     const a = await startCutOff({ waitReplicas: { count: 1, timeout: '1500ms' } });
-    await set.failover();
+    await failover();
     await expect(a.acquire(key, { ttl: TTL, wait: 0 })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
       cause: { retryable: true, message: expect.stringContaining('waitReplicas') },
