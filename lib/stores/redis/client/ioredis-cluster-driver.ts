@@ -1,9 +1,23 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { attempt } from '../../../utils/attempt.js';
-import { IoredisCommands, IoredisConnection, IoredisSubscriber, OWN_CONNECTION_OPTIONS } from './ioredis-driver.js';
+import {
+  IoredisCommands,
+  IoredisConnection,
+  IoredisSubscriber,
+  OWN_CONNECTION_OPTIONS,
+  withFailureReason,
+  type Address,
+} from './ioredis-driver.js';
 import { followCredentials, masterAddress, refreshSlotMap, requireSlotMap } from './ioredis-internals.js';
 import { slotOf, type IoredisClient, type IoredisCluster } from './redis-client.js';
-import { reconnectDelay, type Receive, type RedisDriver, type RedisNode, type Subscriber } from './redis-driver.js';
+import {
+  reconnectDelay,
+  type ConnectionListener,
+  type Receive,
+  type RedisDriver,
+  type RedisNode,
+  type Subscriber,
+} from './redis-driver.js';
 
 interface Credentials {
   readonly username?: string | null;
@@ -16,6 +30,8 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   readonly ordered = false;
   /** The first node that the client has tried, which names the cluster in messages. */
   #first = '';
+  /** The node of the latest connection attempt. */
+  #lastTriedNode: Address | undefined;
 
   constructor(template: IoredisCluster) {
     const currentOptions = () => (template.options as { redisOptions?: Credentials }).redisOptions;
@@ -33,6 +49,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       const node = added as IoredisClient;
       const { username, password } = node.options as Credentials;
       this.#first ||= addressOf(node);
+      this.#lastTriedNode = node.options;
       // Credentials in the address of a start-up node take precedence.
       if (password === redisOptions.password && (username ?? undefined) === redisOptions.username)
         followCredentials(node, currentOptions);
@@ -41,6 +58,10 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
 
   get address(): string {
     return this.#first ? `${this.#first} and its cluster` : 'a cluster';
+  }
+
+  override listen(listener: ConnectionListener): () => void {
+    return super.listen(withFailureReason(listener, () => this.#lastTriedNode));
   }
 
   node(key: string): Promise<RedisNode> {

@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { followCredentials } from './ioredis-internals.js';
 import type { IoredisClient, Subscribable } from './redis-client.js';
 import {
@@ -9,7 +11,10 @@ import {
   type RedisNode,
   type Subscriber,
 } from './redis-driver.js';
+import { isVague } from './redis-errors.js';
 
+// A reachable server accepts a connection well within this time.
+const PROBE_TIMEOUT_MS = 200;
 // Each new client asks the sentinels in order, and by default waits without limit for one that does not reply.
 const SENTINEL_TIMEOUT_MS = 1_500;
 
@@ -41,13 +46,18 @@ const SUBSCRIBER_OPTIONS = {
   maxRetriesPerRequest: null,
 } as const;
 
+export interface Address {
+  readonly host?: string;
+  readonly port?: number;
+}
+
 interface IoredisOptions {
   readonly host?: string;
   readonly port?: number;
   readonly path?: string;
   readonly tls?: unknown;
   readonly name?: string;
-  readonly sentinels?: readonly Pick<IoredisOptions, 'host' | 'port'>[];
+  readonly sentinels?: readonly Address[];
   readonly sentinelCommandTimeout?: number;
   readonly keyPrefix?: string;
 }
@@ -131,9 +141,13 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
 
   get address(): string {
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
-    const [sentinel] = sentinels ?? [];
-    if (sentinel) return `sentinel ${sentinel.host ?? 'localhost'}:${sentinel.port ?? 26379} (master ${name ?? ''})`;
+    if (sentinels) return `sentinel ${name ?? ''}`;
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
+  }
+
+  override listen(listener: ConnectionListener): () => void {
+    const { sentinels } = this.client.options as IoredisOptions;
+    return super.listen(sentinels ? withFailureReason(listener, () => sentinels[0]) : listener);
   }
 
   node(): Promise<RedisNode> {
@@ -176,4 +190,31 @@ function duplicate(client: IoredisClient, override?: object): IoredisClient {
     ...override,
   };
   return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
+}
+
+/**
+ * Adds the reason to connection errors. With several nodes, ioredis does not say why none was reachable, so this probes
+ * `address` to find out.
+ */
+export function withFailureReason(
+  listener: ConnectionListener,
+  address: () => Address | undefined,
+): ConnectionListener {
+  const failed = (error: unknown): void => void diagnoseFailure(error, address()).then(listener.failed);
+  return { ...listener, failed };
+}
+
+async function diagnoseFailure(error: unknown, address: Address | undefined): Promise<unknown> {
+  if (!isVague(error) || address?.port === undefined) return error;
+  const socket = connect({ host: address.host ?? '127.0.0.1', port: address.port });
+  try {
+    await once(socket, 'connect', { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+    return error;
+  } catch (reason) {
+    const { code, message } = reason as NodeJS.ErrnoException;
+    if (code === undefined || code === 'ABORT_ERR') return error;
+    return Object.assign(new Error(`no node can be reached: ${message}`), { code });
+  } finally {
+    socket.destroy();
+  }
 }
