@@ -42,7 +42,12 @@ beforeAll(async () => {
     apps.push(await app.init());
   }
   for (let order = 0; order < 20; order += 1) await locks().acquire(`order:${order}`);
-  await until(() => runners.size >= 2 * JOBS.length);
+  // The first instance may have run several ticks before the second one started.
+  const seen = new Set<string>();
+  const second = apps[1]!.get(LockService);
+  second.on('jobStarted', ({ key }) => seen.add(key));
+  second.on('jobSkipped', ({ key, reason }) => reason === 'claimed' && seen.add(key));
+  await until(() => seen.size === JOBS.length);
 });
 
 afterAll(async () => {
