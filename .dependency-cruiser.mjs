@@ -148,9 +148,9 @@ export default {
     {
       name: 'no-unresolvable',
       severity: 'error',
-      // The consumers have packages of their own. The demo's server adds the inspector's scripts to its page.
+      // These imports resolve elsewhere: in the temporary projects of the package tests, and on the demo's web server.
       from: { pathNot: folders('test/package/consumers', 'tools/demo/public') },
-      // Only its types are declared, for the examples in the documentation.
+      // @nestjs/locks is not installed. The tests only declare its types, to compile the examples in the documentation.
       to: { couldNotResolve: true, pathNot: '^@nestjs/locks$' },
     },
     {

@@ -2,16 +2,14 @@ import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 
-// Below those that systems give to outgoing connections, which would take a port again before its server listens, or
-// restarts.
+// Below the ephemeral range, where an outgoing connection could take the port while its server starts or restarts.
 const FIRST_PORT = 10_000;
 const LAST_PORT = 32_000;
 
-// Each worker has ports of its own, and takes one after the other: a port may be free only because its server does not
-// listen yet, or restarts.
-const MOST_WORKERS = 16;
-const PORTS = Math.floor((LAST_PORT - FIRST_PORT) / MOST_WORKERS);
-const FIRST_OF_WORKER = FIRST_PORT + (Number(process.env['JEST_WORKER_ID'] ?? 0) % MOST_WORKERS) * PORTS;
+// Each Jest worker uses its own range in sequence, because a port also looks free while its server starts or restarts.
+const MAX_WORKERS = 16;
+const PORTS = Math.floor((LAST_PORT - FIRST_PORT) / MAX_WORKERS);
+const FIRST_OF_WORKER = FIRST_PORT + (Number(process.env['JEST_WORKER_ID'] ?? 0) % MAX_WORKERS) * PORTS;
 let next = randomInt(PORTS);
 
 export async function freePort(): Promise<number> {
@@ -30,7 +28,7 @@ export async function freePort(): Promise<number> {
   }
 }
 
-/** Whether somebody listens on `port`. */
+/** Returns whether `port` accepts connections. */
 export async function isListening(port: number): Promise<boolean> {
   const socket = connect(port, '127.0.0.1');
   try {

@@ -45,8 +45,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * The timeout of the check that the connection that listens for releases leads to the primary. Also the interval of
-   * that check, up to 2.5 s. A connection that fails it is replaced.
+   * The timeout of the periodic check of the `LISTEN` connection, and also its interval, up to 2.5 s. The connection is
+   * replaced if its server does not reply in time, or is no longer the primary.
    *
    * @default '5s'
    */
