@@ -116,7 +116,7 @@ export class LockService {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
     const { job, tick } = readJobCall(key, given);
     const { jobs } = this.runtime;
-    return jobs.runTick(job, tick, () => jobs.run(job, tick.time, run));
+    return jobs.runTick(job, tick, (scheduled) => jobs.run(job, scheduled, run));
   }
 
   /**

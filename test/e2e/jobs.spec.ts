@@ -5,6 +5,7 @@ import { Cron, Interval, ScheduleExplorer, ScheduleModule, SchedulerRegistry, Ti
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { defer, Observable } from 'rxjs';
+import { CLAIM_PREFIX } from '../../lib/core/jobs/tick.js';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,
@@ -223,16 +224,20 @@ describe('@OnOneInstance with @Cron', () => {
     },
   );
 
-  it('leaves a tick to the others once its providers are being destroyed', async () => {
-    const slowToClose = { provide: 'database', useValue: { onModuleDestroy: () => elapse(2 * MINUTE) } };
-    const a = await instance('a', [Report, slowToClose]);
-    await instance('b', [Report]);
-    const skipped = eventsOf(a, 'jobSkipped');
-    await a.close();
-    apps.shift();
-    expect(runs).toEqual(['b', 'b']);
-    expect(skipped).toMatchObject([{ reason: 'shutdown' }, { reason: 'shutdown' }]);
-  });
+  it.each([OnOneInstance, WithoutOverlapping])(
+    'starts no tick of %p once the shutdown has begun',
+    async (decorator) => {
+      const job = jobWith(cron(), decorator('report'));
+      const slowToClose = { provide: 'database', useValue: { onModuleDestroy: () => elapse(2 * MINUTE) } };
+      const a = await instance('a', [job, slowToClose]);
+      await instance('b', [job]);
+      const skipped = eventsOf(a, 'jobSkipped');
+      await a.close();
+      apps.shift();
+      expect(runs).toEqual(['b', 'b']);
+      expect(skipped).toMatchObject([{ reason: 'shutdown' }, { reason: 'shutdown' }]);
+    },
+  );
 
   it('runs a direct call without taking a tick from the others', async () => {
     const Disabled = jobWith(Cron(EVERY_MINUTE, { disabled: true }), OnOneInstance('report'));
@@ -467,6 +472,65 @@ describe('@WithoutOverlapping', () => {
     expect([await a.get(job).run(), await b.get(job).run()]).toEqual([undefined, undefined]);
     await running;
     expect(await b.get(job).run()).toBe('done');
+  });
+});
+
+describe('the lock of a claimed tick', () => {
+  const Both = jobWith(cron(), OnOneInstance('report'), WithoutOverlapping());
+
+  /** Returns a store that serves claims, but loses its replies for locks until `end`. It never confirms a clean-up. */
+  function losingReplies(end: number, error = new Error('timeout')): LockStore {
+    return storeWith({
+      async acquire(request) {
+        const result = await locks.options.store.acquire(request);
+        if (request.key.startsWith(CLAIM_PREFIX) || Date.now() >= end) return result;
+        throw error;
+      },
+      abandon: () => Promise.reject(error),
+    });
+  }
+
+  it.each<[string, Provider]>([
+    ['both decorators', Both],
+    ['an inherited @OnOneInstance', Delegating],
+  ])('is retried with %s, and its own grant is no overlap', async (_name, job) => {
+    await pair(job, { store: losingReplies(FIRST_TICK + 50_000) });
+    await advanceTo(FIRST_TICK + 52_000);
+    expect({ runs, warnings }).toEqual({ runs: ['a'], warnings: [] });
+  });
+
+  it('is retried during the shutdown', async () => {
+    const app = await instance('a', [Both], { store: losingReplies(FIRST_TICK + 2_000) });
+    await advanceTo(FIRST_TICK + 1);
+    await app.close();
+    expect(runs).toEqual(['a']);
+  });
+
+  it('is skipped if a retry finds another run', async () => {
+    const skipped = eventsOf(await instance('a', [Both], { store: losingReplies(FIRST_TICK + 2_000) }), 'jobSkipped');
+    const other = (await instance('b', [])).get(LockService);
+    await other.withLock('report', () => advanceTo(FIRST_TICK + 5_000));
+    await elapse(10_000);
+    expect({ runs, skipped }).toMatchObject({ runs: [], skipped: [{ reason: 'overlap', holder: 'b' }] });
+  });
+
+  it.each([
+    ['after maxDelay', new Error('timeout'), 20],
+    ['at once if a retry cannot help', Object.assign(new Error('denied'), { retryable: false }), 0],
+  ])('fails %s', async (_name, cause, seconds) => {
+    const service = (await instance('a', [], { store: losingReplies(Infinity, cause) })).get(LockService);
+    const tick = new Date();
+    const run = service.runJob('job', { tick, maxDelay: '20s', withoutOverlapping: true }, () => 'ran');
+    await expect(run).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', cause });
+    expect(Math.floor((Date.now() - tick.getTime()) / 1_000)).toBe(seconds);
+  });
+
+  it('does not make a direct call wait for the store', async () => {
+    const app = await instance('a', [Both], { store: losingReplies(FIRST_TICK + 5_000) });
+    await advanceTo(FIRST_TICK + 1_000);
+    await expect(app.get(Both).run()).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await elapse(10_000);
+    expect(runs).toEqual(['a']);
   });
 });
 

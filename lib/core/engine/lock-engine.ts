@@ -445,7 +445,7 @@ function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]
   const { mode, ttl, renew, wait, maxHold, minHold, maxWaiters } = call.options;
   const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
   const handOff = distinctKeys.length === 1;
-  const { signal, endless, handlesContention } = call;
+  const { signal, endless, handlesContention, shouldRetry } = call;
   return {
     key,
     mode,
@@ -460,6 +460,7 @@ function requestFor(call: LockCall, key: string, distinctKeys: readonly string[]
     signal,
     endless,
     handlesContention,
+    shouldRetry,
   };
 }
 

@@ -26,12 +26,17 @@ export interface LockRequest extends KeyOptions {
   readonly endless?: boolean | undefined;
   /** Whether the caller has a result for a taken key. A holder in its own call chain is then ordinary contention. */
   readonly handlesContention?: boolean | undefined;
+  /**
+   * For an exclusive lock with `wait: 0`: returns whether a transient failure of the store is retried. A retry
+   * has the same owner token, so it cannot mistake a grant whose reply was lost for another holder.
+   */
+  readonly shouldRetry?: (() => boolean) | undefined;
   /** The key template for events and telemetry, such as `order:<orderId>`. */
   readonly template?: string | undefined;
 }
 
 /** A request for one or more keys, all or none. */
-export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention'> {
+export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention' | 'shouldRetry'> {
   readonly backend: Backend;
   readonly keys: readonly string[];
   readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'enabled'>;

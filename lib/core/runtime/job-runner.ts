@@ -7,6 +7,14 @@ import type { LockRuntime } from './lock-runtime.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
+/** A tick that this instance is to run. */
+export interface ScheduledRun {
+  /** The scheduled time, in ms since the epoch. */
+  readonly time: number;
+  /** The end of `maxDelay`, in ms since the epoch. Only a claimed tick has one. */
+  readonly deadline: number | undefined;
+}
+
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
   readonly #warned = new Set<Backend>();
@@ -42,15 +50,18 @@ export class JobRunner {
    * @returns the call's result, or `undefined` if the tick was skipped
    * @throws LockUnavailableError if the store fails: the call has not been made
    */
-  async runTick<T>(job: JobSettings, tick: Tick, call: () => T | Promise<T>): Promise<T | undefined> {
+  async runTick<T>(job: JobSettings, tick: Tick, call: (run: ScheduledRun) => T | Promise<T>): Promise<T | undefined> {
     const { engine } = this.runtime;
     const backend = this.check(job);
+    // The shutdown's first wait would not include the run, which could then outlast its providers. Its claim would also
+    // keep healthy instances from running the tick.
     const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
     return engine.runTask(async () => {
-      const skip = await this.#claim(backend, job, tick, isStopping);
-      if (skip === undefined) return call();
+      const skip: Skip | undefined = isStopping ? { reason: 'shutdown' } : await this.#claim(backend, job, tick);
+      if (skip === undefined)
+        return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
       return undefined;
     });
@@ -59,13 +70,17 @@ export class JobRunner {
   /**
    * Runs the body, under the job's lock if it must not overlap.
    *
-   * @param scheduledAt the time of the tick for events, or `undefined` for a direct call
+   * @param scheduled the tick, or `undefined` for a direct call
    * @returns the body's result, or `undefined` if another run holds the lock
-   * @throws LockUnavailableError if the store fails: the body has not run
+   * @throws LockUnavailableError if the store fails, for a claimed tick until its deadline: the body has not run
    */
-  async run<T>(job: JobSettings, scheduledAt: number | undefined, body: () => T | Promise<T>): Promise<T | undefined> {
+  async run<T>(
+    job: JobSettings,
+    scheduled: ScheduledRun | undefined,
+    body: () => T | Promise<T>,
+  ): Promise<T | undefined> {
     const { engine } = this.runtime;
-    const about = { ...subjectOf(job, this.check(job)), scheduledAt };
+    const about = { ...subjectOf(job, this.check(job)), scheduledAt: scheduled?.time };
     const start = async (): Promise<T> => {
       engine.events.emit('jobStarted', about);
       return body();
@@ -73,18 +88,16 @@ export class JobRunner {
     if (job.withoutOverlapping === undefined) return engine.runTask(start);
     const onContended = ({ holder }: ContendedInfo): void =>
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
-    return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start);
+    // The other instances have skipped a claimed tick, so giving up would lose it.
+    const shouldRetry = (): boolean => scheduled?.deadline !== undefined && this.wallClock() < scheduled.deadline;
+    return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
   }
 
   /** Returns the reason to skip the tick, if there is one. */
-  async #claim(backend: Backend, job: JobSettings, tick: Tick, isStopping: boolean): Promise<Skip | undefined> {
-    if (job.onOneInstance === undefined) return undefined;
-    // Once providers are being destroyed, a run is likely to fail, and its claim would stop healthy instances from
-    // running the tick.
-    if (isStopping) return { reason: 'shutdown' };
-    if (!this.runtime.defaults.enabled) return undefined;
-    const { maxDelay, maxClockSkew } = job.onOneInstance;
-    const deadline = tick.time + tick.window + maxDelay;
+  async #claim(backend: Backend, job: JobSettings, tick: Tick): Promise<Skip | undefined> {
+    if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
+    const { maxClockSkew } = job.onOneInstance;
+    const deadline = deadlineOf(tick, job.onOneInstance);
     const isOverdue = (): boolean => this.wallClock() >= deadline;
     if (isOverdue()) return { reason: 'late' };
 
@@ -96,6 +109,10 @@ export class JobRunner {
     // After the deadline, the key may have been free because an earlier claim had expired.
     return isOverdue() ? { reason: 'late' } : undefined;
   }
+}
+
+function deadlineOf({ time, window }: Tick, { maxDelay }: { readonly maxDelay: number }): number {
+  return time + window + maxDelay;
 }
 
 function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {

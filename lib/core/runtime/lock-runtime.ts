@@ -18,8 +18,8 @@ import { JobRunner } from './job-runner.js';
 /** The module's defaults for every lock. */
 type LockDefaults = ResolvedLockOptions & { readonly store: string };
 
-/** The controls of a call that only decorators use. */
-type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless'>;
+/** The controls of a call that only decorators and jobs use. */
+type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
@@ -50,7 +50,7 @@ export class LockRuntime {
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
     body: LockBody<T>,
-    { signal, bodySignal, endless }: CallControls = {},
+    { signal, bodySignal, endless, shouldRetry }: CallControls = {},
   ): Promise<T> {
     const callSite = 'withLock()';
     const keys = checkKeys(givenKeys, callSite);
@@ -62,6 +62,7 @@ export class LockRuntime {
       template: checkTemplates(options.template, keys, callSite),
       signal: signal ?? options.signal,
       endless,
+      shouldRetry,
       handlesContention: options.onContended !== 'throw',
       onContended: fallbackFor(options, keys),
       bodySignal,

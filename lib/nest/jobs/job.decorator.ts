@@ -10,7 +10,7 @@ import {
   type Method,
 } from '../method-decorator.js';
 import { injectService, runtimeRefOf } from '../runtime-ref.js';
-import { takeScheduledTime } from './scheduler.js';
+import { takeScheduledRun } from './scheduler.js';
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
@@ -57,10 +57,10 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const body = probe.passingOnTo(method);
     const wrapped: Method = async function (...args) {
       probe.withhold();
-      const scheduledAt = takeScheduledTime(job);
+      const scheduled = takeScheduledRun(job);
       const ref = runtimeRefOf(this, callSite);
       const { jobs } = ref.current ?? (await ref.started(callSite));
-      const result = await jobs.run(job.settingsFor(this), scheduledAt, () => body.apply(this, args));
+      const result = await jobs.run(job.settingsFor(this), scheduled, () => body.apply(this, args));
       if (streamShapeOf(result) !== undefined) throw streamError(callSite);
       return result;
     };

@@ -2,6 +2,7 @@ import type { DiscoveryService } from '@nestjs/core';
 import { nextCronTime } from '../../core/jobs/cron-internals.js';
 import { Job } from '../../core/jobs/job.js';
 import { cronTick, intervalTick, startupTick, type Tick } from '../../core/jobs/tick.js';
+import type { ScheduledRun } from '../../core/runtime/job-runner.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { Method } from '../method-decorator.js';
 import { runtimeRefOf } from '../runtime-ref.js';
@@ -37,10 +38,10 @@ export interface ScheduledJob {
 }
 
 /**
- * The tick in progress, and the jobs that have not reported it yet. It only labels events, and never decides whether a
- * call runs.
+ * The tick in progress, and the jobs that it has not reached yet. It labels events and lets the lock be retried, but
+ * never causes a call to be skipped.
  */
-const unreported = new AsyncContext<{ readonly time: number; readonly jobs: Set<Job> }>();
+const currentTick = new AsyncContext<{ readonly run: ScheduledRun; readonly jobs: Set<Job> }>();
 
 /**
  * Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it
@@ -50,10 +51,10 @@ export function tickOwner(jobs: readonly Job[]): Job | undefined {
   return jobs.find(({ onOneInstance }) => onOneInstance !== undefined) ?? jobs[0];
 }
 
-/** Returns the scheduled time of the current call of a job, or `undefined` for a direct call. */
-export function takeScheduledTime(job: Job): number | undefined {
-  const tick = unreported.get();
-  return tick?.jobs.delete(job) ? tick.time : undefined;
+/** Returns the tick of the current call of a job, or `undefined` for a direct call. */
+export function takeScheduledRun(job: Job): ScheduledRun | undefined {
+  const tick = currentTick.get();
+  return tick?.jobs.delete(job) ? tick.run : undefined;
 }
 
 /**
@@ -98,8 +99,8 @@ function scheduledJobOf(instance: object, name: string, registry: SchedulerRegis
 async function runTick({ instance, job, jobs }: ScheduledJob, tick: Tick, call: () => unknown): Promise<unknown> {
   const ref = runtimeRefOf(instance, job.name);
   const runtime = ref.current ?? (await ref.started(job.name));
-  return runtime.jobs.runTick(job.settingsFor(instance), tick, () =>
-    unreported.run({ time: tick.time, jobs: new Set(jobs) }, call),
+  return runtime.jobs.runTick(job.settingsFor(instance), tick, (run) =>
+    currentTick.run({ run, jobs: new Set(jobs) }, call),
   );
 }
 
