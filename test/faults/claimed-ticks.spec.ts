@@ -22,7 +22,9 @@ describe.each(targets)('a claimed tick on $name', (target) => {
   beforeAll(async () => {
     deployment = await target.deploy();
   }, 120_000);
-  afterAll(() => deployment.stop());
+  afterAll(async () => {
+    await deployment.stop();
+  });
 
   it.each(Object.entries(FAULTS))('runs after %s', async (name, disturb) => {
     const { proxies } = deployment.load!;
