@@ -91,7 +91,7 @@ export function afterOthers<T>(connection: object, work: () => Promise<T>): Prom
   return call;
 }
 
-/** Acquires the lock inside a savepoint, so that a failure can be undone without affecting the caller's transaction. */
+/** Acquires the lock inside a savepoint, which also shows whether the transaction was open throughout. */
 async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
   const { key } = lock;
   try {
@@ -107,11 +107,11 @@ async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<
     await lock.execute(RELEASE_SAVEPOINT);
     return token;
   } catch (error) {
-    const undone = await lock.undo();
-    // LockContendedError promises a usable transaction, so it is thrown only if the savepoint was rolled back.
-    if (isForCaller(error) && (undone === undefined || error.code !== LockErrorCode.Contended)) throw error;
+    const recovery = await lock.recover(dialect);
+    // LockContendedError promises a usable transaction, so it is thrown only if the recovery has succeeded.
+    if (isForCaller(error) && (recovery === undefined || error.code !== LockErrorCode.Contended)) throw error;
     throw (
-      (await dialect.acquireError(error, lock, undone)) ??
+      (await dialect.acquireError(error, lock, recovery)) ??
       explainTableError(error, lock.settings) ??
       unavailable(error, key, dialect.permanent)
     );

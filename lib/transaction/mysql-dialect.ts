@@ -5,7 +5,7 @@ import { saysTransactionEnded, serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { SET_SAVEPOINT, UNDO_TO_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
+import { RELEASE_SAVEPOINT, SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
 // https://mariadb.com/kb/en/mariadb-error-codes/
@@ -23,9 +23,11 @@ const ROLLED_BACK_ADVICE =
 const MAX_WAIT_SECONDS = 100_000_000;
 
 export const mysqlDialect: LockingDialect = {
-  // Outside a transaction, SAVEPOINT has no effect and the rollback to it fails. This is the only check for an open
+  // Outside a transaction, SAVEPOINT has no effect and its release fails. This is the only check for an open
   // transaction that works on both MySQL and MariaDB without privileges.
-  begin: [SET_SAVEPOINT, UNDO_TO_SAVEPOINT],
+  begin: [SET_SAVEPOINT, RELEASE_SAVEPOINT, SET_SAVEPOINT],
+  // A failed statement undoes itself. A rollback would also undo what the application has sent in the meantime.
+  recover: [RELEASE_SAVEPOINT],
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 
@@ -58,19 +60,20 @@ export const mysqlDialect: LockingDialect = {
     await lock.execute(
       `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
     );
-    const { token } = await lock.one('SELECT CAST(LAST_INSERT_ID() AS CHAR) AS token');
+    // Not LAST_INSERT_ID(), which a concurrent INSERT of the application changes. A locking read starts no snapshot.
+    const { token } = await lock.one(`SELECT CAST(fence AS CHAR) AS token FROM ${table} WHERE id = ${id} FOR UPDATE`);
     const issued = readBigint(token, 'token');
     await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
     return issued;
   },
 
-  async acquireError(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
+  async acquireError(error: unknown, lock: TransactionLock, recovery): Promise<LockError | undefined> {
     const { key } = lock;
     // Sequelize ends its transaction after a deadlock, and refuses further statements.
     const rolledBack =
-      undone !== undefined &&
-      (serverError(undone.failure).errno === NO_SAVEPOINT || saysTransactionEnded(undone.failure));
-    if (undone !== undefined && !rolledBack) return undefined;
+      recovery !== undefined &&
+      (serverError(recovery.failure).errno === NO_SAVEPOINT || saysTransactionEnded(recovery.failure));
+    if (recovery !== undefined && !rolledBack) return undefined;
     const state = rolledBack ? 'rolled-back' : 'usable';
     switch (serverError(error).errno) {
       case DEADLOCK:

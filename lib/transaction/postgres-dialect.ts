@@ -7,7 +7,13 @@ import type { Row } from '../sql/tables/declaration.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
+import {
+  RELEASE_SAVEPOINT,
+  SET_SAVEPOINT,
+  UNDO_TO_SAVEPOINT,
+  type LockingDialect,
+  type TransactionLock,
+} from './transaction-lock.js';
 
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
 const SERIALIZATION_FAILURE = '40001';
@@ -24,6 +30,7 @@ export const postgresDialect: LockingDialect = {
   // SAVEPOINT fails outside a transaction, which is the only reliable check for one. With the extended protocol,
   // `now()` and `statement_timestamp()` differ outside a transaction too.
   begin: [SET_SAVEPOINT],
+  recover: [UNDO_TO_SAVEPOINT, RELEASE_SAVEPOINT],
   // A read-only transaction.
   permanent: ['25006'],
 
@@ -58,9 +65,9 @@ export const postgresDialect: LockingDialect = {
     return readBigint(token, 'token');
   },
 
-  async acquireError(error: unknown, lock: TransactionLock, undone): Promise<LockError | undefined> {
+  async acquireError(error: unknown, lock: TransactionLock, recovery): Promise<LockError | undefined> {
     const { key } = lock;
-    if (undone !== undefined) return undefined;
+    if (recovery !== undefined) return undefined;
     switch (serverError(error).state) {
       case NOT_AVAILABLE:
         return lock.contended();

@@ -14,6 +14,8 @@ import type { TransactionLockSettings } from './transaction-options.js';
 export interface LockingDialect {
   /** Statements that set the savepoint, and fail outside of a transaction. */
   readonly begin: readonly string[];
+  /** Statements that remove the savepoint after a failed acquisition, and leave the transaction usable. */
+  readonly recover: readonly string[];
   /** The error codes for which a retry cannot help. */
   readonly permanent: readonly unknown[];
   /** Explains why the savepoint could not be set, or returns `undefined` to report the server's error. */
@@ -23,11 +25,11 @@ export interface LockingDialect {
   /** Issues a fencing token, while the lock is held. */
   nextToken(lock: TransactionLock): Promise<bigint>;
   /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
-  acquireError(error: unknown, lock: TransactionLock, undone: Undone): Promise<LockError | undefined>;
+  acquireError(error: unknown, lock: TransactionLock, recovery: Recovery): Promise<LockError | undefined>;
 }
 
-/** The failure of the rollback to the savepoint, or `undefined` if it succeeded. */
-type Undone = { readonly failure: unknown } | undefined;
+/** The failure of {@link LockingDialect.recover}, or `undefined` if it succeeded. */
+type Recovery = { readonly failure: unknown } | undefined;
 
 // The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
 // enough, since calls on a connection are serialized.
@@ -122,12 +124,11 @@ export class TransactionLock {
     }
   }
 
-  /** Rolls the transaction back to the savepoint of this call. */
-  async undo(): Promise<Undone> {
+  /** Removes the savepoint of a call that has failed. */
+  async recover(dialect: LockingDialect): Promise<Recovery> {
     if (this.#timedOut) return { failure: undefined };
     try {
-      await this.execute(UNDO_TO_SAVEPOINT);
-      await this.execute(RELEASE_SAVEPOINT);
+      for (const text of dialect.recover) await this.execute(text);
       return undefined;
     } catch (failure) {
       return { failure };

@@ -108,6 +108,21 @@ export function concurrentTransactions(
       expect(Number(row!['value'])).toBe(20);
     });
 
+    it('keeps the writes of concurrent branches that each take a lock', async () => {
+      const id = randomUUID();
+      await transaction((_, sql) => sql(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 0)`));
+      await transaction((tx, sql) =>
+        Promise.all(
+          [1, 2, 3, 4, 5].map(async (item) => {
+            await lockInTransaction(tx, `${id}:${item}`, { mode });
+            await sql(`UPDATE ${table('counter')} SET value = value + 1 WHERE id = '${id}'`);
+          }),
+        ),
+      );
+      const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
+      expect(Number(row!['value'])).toBe(5);
+    });
+
     it('is held until commit or rollback', async () => {
       for (const end of ['commit', 'rollback'] as const) {
         const key = `held:${randomUUID()}`;

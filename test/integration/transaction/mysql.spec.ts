@@ -210,15 +210,34 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
+  it('neither undoes nor misreads the inserts that the application sends between its statements', async () => {
+    const key = randomUUID();
+    const [holder, tx] = [await begin(), await begin()];
+    await tx.query('CREATE TEMPORARY TABLE beside (id SERIAL) ENGINE=InnoDB');
+    const earlier = await lockInTransaction(holder, key, { fencing: true });
+    let inserted = 0;
+    const interleaved = adapterOf(async (text) => {
+      await tx.query('INSERT INTO beside VALUES ()');
+      inserted += 1;
+      return tx.query(text);
+    });
+    await expect(lockInTransaction(interleaved, key, { wait: 50 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    await holder.query('COMMIT');
+    const { fencingToken } = await lockInTransaction(interleaved, key, { fencing: true });
+    await tx.query('COMMIT');
+    expect(await one(tx, 'SELECT COUNT(*) AS count FROM beside')).toMatchObject({ count: inserted });
+    expect(fencingToken! > earlier.fencingToken!).toBe(true);
+  });
+
   it('acquires a free key however slow the server is', async () => {
-    const [connection, tx] = [await connect(), await begin()];
+    const [connection, tx, other] = [await connect(), await begin(), await begin()];
     for (const statement of mysqlSchema({ feature: 'transaction', table: 'tx_slow' }))
       await connection.query(statement);
     await connection.query('CREATE TRIGGER slow BEFORE INSERT ON tx_slow FOR EACH ROW SET @slept = SLEEP(0.1)');
     const options = { table: 'tx_slow', wait: 10 };
     await lockInTransaction(tx, 'k', options);
-    await expect(lockInTransaction(await begin(), 'k', options)).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
-    await tx.query('COMMIT');
+    await expect(lockInTransaction(other, 'k', options)).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    await Promise.all([tx.query('COMMIT'), other.query('COMMIT')]);
     await connection.query('DROP TABLE tx_slow, tx_slow_fence');
   });
 
