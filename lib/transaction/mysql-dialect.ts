@@ -24,7 +24,8 @@ const MAX_WAIT_SECONDS = 100_000_000;
 
 export const mysqlDialect: LockingDialect = {
   // Outside a transaction, SAVEPOINT has no effect and its release fails. This is the only check for an open
-  // transaction that works on both MySQL and MariaDB without privileges.
+  // transaction that works on both MySQL and MariaDB without privileges. The second savepoint lasts for the call, so
+  // that its release detects a transaction that has ended in the meantime.
   begin: [SET_SAVEPOINT, RELEASE_SAVEPOINT, SET_SAVEPOINT],
   // A failed statement undoes itself. A rollback would also undo what the application has sent in the meantime.
   recover: [RELEASE_SAVEPOINT],

@@ -414,6 +414,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     for (const waiter of [...this.#queue]) {
       const obstacle = all || waiter.isSingleAttempt ? this.#obstacle(waiter) : undefined;
       if (obstacle === undefined) continue;
+      // `all` means that the failure is permanent, so a retry cannot help.
       if (!all && obstacle.kind === 'unavailable' && waiter.request.shouldRetry?.()) continue;
       const status = this.#acquirerOf(waiter)?.status;
       this.#reject(waiter, obstacle);

@@ -53,8 +53,8 @@ export class JobRunner {
   async runTick<T>(job: JobSettings, tick: Tick, call: (run: ScheduledRun) => T | Promise<T>): Promise<T | undefined> {
     const { engine } = this.runtime;
     const backend = this.check(job);
-    // The shutdown's first wait would not include the run, which could then outlast its providers. Its claim would also
-    // keep healthy instances from running the tick.
+    // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
+    // instances from running the tick.
     const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
