@@ -678,8 +678,6 @@ function sequelize(db: unknown): Client | undefined {
       type,
       transaction,
       [searchPath ? 'replacements' : 'bind']: values.length > 0 ? values : undefined,
-      // After an error, PostgreSQL would refuse the SET before it.
-      supportsSearchPath: !sql.startsWith('ROLLBACK'),
       // The rest overrides the application's defaults. A retry after a deadlock would run outside the transaction.
       ...{ useMaster: true, raw: true, plain: false, nest: false, retry: { max: 1 } },
     });

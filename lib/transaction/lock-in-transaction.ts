@@ -6,7 +6,7 @@ import { saysTransactionEnded } from '../sql/libraries.js';
 import { mysqlDialect } from './mysql-dialect.js';
 import { postgresDialect } from './postgres-dialect.js';
 import { ended, explainTableError, unavailable } from './transaction-errors.js';
-import { RELEASE_SAVEPOINT, TransactionLock, type LockingDialect } from './transaction-lock.js';
+import { TransactionLock, type LockingDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
@@ -25,9 +25,6 @@ export interface TransactionHold {
   readonly fencingToken: bigint | undefined;
 }
 
-/** The last call on each connection. */
-const calls = new WeakMap<object, Promise<unknown>>();
-
 /**
  * Acquires the lock on `key` within the caller's open transaction. The server releases it at commit or rollback, so the
  * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
@@ -35,6 +32,9 @@ const calls = new WeakMap<object, Promise<unknown>>();
  *
  * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ` (MySQL's
  * default), any earlier read fixes a snapshot without those writes. On PostgreSQL, so does this call, before it waits.
+ *
+ * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
+ * contention also fails the calls that are queued behind it.
  *
  * The lock excludes only other `lockInTransaction()` calls in the same mode, not the users of a lock store.
  *
@@ -76,45 +76,18 @@ export function lockInSession(
 ): Promise<bigint | undefined> {
   const lock = new TransactionLock(session, key, settings);
   const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
-  return afterOthers(session.connection, () => acquire(lock, dialect));
+  return lock.afterOthers(() => acquire(lock, dialect));
 }
 
-/**
- * Serializes the work on one connection. Savepoints nest, so one call could roll back the locks and writes of another,
- * and pg deprecates a query on a busy client.
- */
-export function afterOthers<T>(connection: object, work: () => Promise<T>): Promise<T> {
-  const before = calls.get(connection);
-  const call = before ? before.then(work) : work();
-  const settled = call.catch(() => undefined);
-  calls.set(connection, settled);
-  return call;
-}
-
-/** Acquires the lock inside a savepoint, which also shows whether the transaction was open throughout. */
 async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
-  const { key } = lock;
+  const { key, settings } = lock;
   try {
-    for (const text of dialect.begin) await lock.execute(text);
+    return await dialect.acquire(lock);
   } catch (error) {
     if (isForCaller(error)) throw error;
-    if (saysTransactionEnded(error)) throw ended(lock.settings.callSite, error);
-    throw dialect.beginError(error, lock) ?? unavailable(error, key, dialect.permanent);
-  }
-  try {
-    if (!(await dialect.acquire(lock))) throw lock.contended();
-    const token = lock.settings.fencing ? await dialect.nextToken(lock) : undefined;
-    await lock.execute(RELEASE_SAVEPOINT);
-    return token;
-  } catch (error) {
-    const recovery = await lock.recover(dialect);
-    // LockContendedError promises a usable transaction, so it is thrown only if the recovery has succeeded.
-    if (isForCaller(error) && (recovery === undefined || error.code !== LockErrorCode.Contended)) throw error;
-    throw (
-      (await dialect.acquireError(error, lock, recovery)) ??
-      explainTableError(error, lock.settings) ??
-      unavailable(error, key, dialect.permanent)
-    );
+    // A transaction that ends during the call, as by Prisma's timeout, is not a mistake of the caller.
+    if (!lock.hasReply && saysTransactionEnded(error)) throw ended(settings.callSite, error);
+    throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
   }
 }
 

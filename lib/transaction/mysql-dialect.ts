@@ -4,8 +4,8 @@ import { optionError } from '../core/options/index.js';
 import { saysTransactionEnded, serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
-import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { RELEASE_SAVEPOINT, SET_SAVEPOINT, type LockingDialect, type TransactionLock } from './transaction-lock.js';
+import { deadlock, LockTransactionError, notInTransaction, type TransactionState } from './transaction-errors.js';
+import type { LockingDialect, TransactionLock } from './transaction-lock.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
 // https://mariadb.com/kb/en/mariadb-error-codes/
@@ -22,86 +22,116 @@ const ROLLED_BACK_ADVICE =
 // MariaDB treats this value as unlimited. MySQL allows more, but three years is enough.
 const MAX_WAIT_SECONDS = 100_000_000;
 
+// The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
+// enough, since calls on a connection are serialized.
+const SET_SAVEPOINT = 'SAVEPOINT nestjs_distributed_lock_7c41e09ab25d';
+const RELEASE_SAVEPOINT = `RELEASE ${SET_SAVEPOINT}`;
+
+/**
+ * Locks a row. A statement that fails undoes only itself, so the savepoint serves just to detect a missing transaction.
+ */
 export const mysqlDialect: LockingDialect = {
-  // Outside a transaction, SAVEPOINT has no effect and its release fails. This is the only check for an open
-  // transaction that works on both MySQL and MariaDB without privileges. The second savepoint lasts for the call, so
-  // that its release detects a transaction that has ended in the meantime.
-  begin: [SET_SAVEPOINT, RELEASE_SAVEPOINT, SET_SAVEPOINT],
-  // A failed statement undoes itself. A rollback would also undo what the application has sent in the meantime.
-  recover: [RELEASE_SAVEPOINT],
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 
-  beginError(error: unknown, { key, settings: { callSite } }: TransactionLock): LockError | undefined {
+  async acquire(lock: TransactionLock): Promise<bigint | undefined> {
+    await requireTransaction(lock);
+    // Its release detects a transaction that has ended in the meantime.
+    await lock.execute(SET_SAVEPOINT);
+    try {
+      const session = await readSession(lock);
+      await runBounded(lock, session, lockRowStatement(lock));
+      // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
+      await lock.checkTables(session.database);
+      const token = lock.settings.fencing ? await nextToken(lock) : undefined;
+      await lock.execute(RELEASE_SAVEPOINT);
+      return token;
+    } catch (error) {
+      const state = await releaseAfterFailure(lock);
+      throw (state && explain(error, lock, state)) ?? error;
+    }
+  },
+};
+
+/**
+ * Outside a transaction, SAVEPOINT has no effect and its release fails. This is the only check for an open transaction
+ * that works on both MySQL and MariaDB without privileges.
+ */
+async function requireTransaction(lock: TransactionLock): Promise<void> {
+  const { callSite } = lock.settings;
+  try {
+    await lock.execute(SET_SAVEPOINT);
+    await lock.execute(RELEASE_SAVEPOINT);
+  } catch (error) {
     const { errno } = serverError(error);
-    if (errno === NO_SAVEPOINT) return notInTransaction(callSite, key, 'START TRANSACTION', error);
-    if (errno !== NOT_PREPARED) return undefined;
-    return optionError(
+    if (errno === NO_SAVEPOINT) throw notInTransaction(callSite, lock.key, 'START TRANSACTION', error);
+    if (errno !== NOT_PREPARED) throw error;
+    throw optionError(
       callSite,
       "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
       error,
     );
-  },
+  }
+}
 
-  async acquire(lock: TransactionLock): Promise<boolean> {
-    const session = await readSession(lock);
-    await runBounded(lock, session, lockRowStatement(lock));
-    // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
-    await lock.checkTables(session.database);
-    return true;
-  },
+/**
+ * Takes a fencing token from the table's counter while the lock is held. The row has a random key, so that no other
+ * transaction waits for it.
+ */
+async function nextToken(lock: TransactionLock): Promise<bigint> {
+  const table = `\`${lock.settings.tables.fence}\``;
+  const id = `X'${randomBytes(16).toString('hex')}'`;
+  await lock.execute(
+    `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
+  );
+  // Not LAST_INSERT_ID(), which a concurrent INSERT of the application changes. A locking read starts no snapshot.
+  const { token } = await lock.one(`SELECT CAST(fence AS CHAR) AS token FROM ${table} WHERE id = ${id} FOR UPDATE`);
+  const issued = readBigint(token, 'token');
+  await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
+  return issued;
+}
 
-  /**
-   * Takes the token from the table's counter while the lock is held. The row has a random key, so that no other
-   * transaction waits for it.
-   */
-  async nextToken(lock: TransactionLock): Promise<bigint> {
-    const table = `\`${lock.settings.tables.fence}\``;
-    const id = `X'${randomBytes(16).toString('hex')}'`;
-    await lock.execute(
-      `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
-    );
-    // Not LAST_INSERT_ID(), which a concurrent INSERT of the application changes. A locking read starts no snapshot.
-    const { token } = await lock.one(`SELECT CAST(fence AS CHAR) AS token FROM ${table} WHERE id = ${id} FOR UPDATE`);
-    const issued = readBigint(token, 'token');
-    await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
-    return issued;
-  },
-
-  async acquireError(error: unknown, lock: TransactionLock, recovery): Promise<LockError | undefined> {
-    const { key } = lock;
+/** Releases the savepoint of a call that has failed. Returns the state of the transaction, if that reveals it. */
+async function releaseAfterFailure(lock: TransactionLock): Promise<TransactionState | undefined> {
+  if (lock.hasTimedOut) return undefined;
+  try {
+    await lock.execute(RELEASE_SAVEPOINT);
+    return 'usable';
+  } catch (error) {
     // Sequelize ends its transaction after a deadlock, and refuses further statements.
-    const rolledBack =
-      recovery !== undefined &&
-      (serverError(recovery.failure).errno === NO_SAVEPOINT || saysTransactionEnded(recovery.failure));
-    if (recovery !== undefined && !rolledBack) return undefined;
-    const state = rolledBack ? 'rolled-back' : 'usable';
-    switch (serverError(error).errno) {
-      case DEADLOCK:
-        return deadlock(key, state, ROLLED_BACK_ADVICE, error);
-      case LOCK_WAIT_TIMEOUT:
-      case STATEMENT_TIMEOUT:
-        if (!rolledBack) return lock.contended();
-        return new LockTransactionError(
-          `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`,
-          'timeout',
-          state,
-          { key, cause: error },
-        );
-      case CHANGED_SINCE_SNAPSHOT:
-        return new LockTransactionError(
-          `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
-            (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +
-            ', with the lock before the first read.',
-          'conflict',
-          state,
-          { key, cause: error },
-        );
-      default:
-        return undefined;
-    }
-  },
-};
+    return serverError(error).errno === NO_SAVEPOINT || saysTransactionEnded(error) ? 'rolled-back' : undefined;
+  }
+}
+
+/** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
+function explain(error: unknown, lock: TransactionLock, state: TransactionState): LockError | undefined {
+  const { key } = lock;
+  const rolledBack = state === 'rolled-back';
+  switch (serverError(error).errno) {
+    case DEADLOCK:
+      return deadlock(key, state, ROLLED_BACK_ADVICE, error);
+    case LOCK_WAIT_TIMEOUT:
+    case STATEMENT_TIMEOUT:
+      if (!rolledBack) return lock.contended();
+      return new LockTransactionError(
+        `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`,
+        'timeout',
+        state,
+        { key, cause: error },
+      );
+    case CHANGED_SINCE_SNAPSHOT:
+      return new LockTransactionError(
+        `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
+          (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +
+          ', with the lock before the first read.',
+        'conflict',
+        state,
+        { key, cause: error },
+      );
+    default:
+      return undefined;
+  }
+}
 
 type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 

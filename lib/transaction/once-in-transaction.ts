@@ -5,6 +5,7 @@ import {
   IdempotencyNotReplayableError,
   isLockError,
   LockContendedError,
+  LockErrorCode,
   LockUnavailableError,
 } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
@@ -28,7 +29,7 @@ import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
-import { afterOthers, lockInSession } from './lock-in-transaction.js';
+import { lockInSession } from './lock-in-transaction.js';
 import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { firstRow, TransactionLock } from './transaction-lock.js';
 import {
@@ -101,6 +102,8 @@ interface OnceRecord {
   /** Identifies the transaction. */
   readonly transaction: string;
   readonly table: string;
+  /** Whether `read()` takes long enough to notice a rollback that the caller is about to send. */
+  readonly detectsRollback: boolean;
   /** Locks the row, and returns its stored result, if any. */
   read(): Promise<string | undefined>;
   write(stored: string): Promise<unknown>;
@@ -191,8 +194,8 @@ export async function onceInTransaction<T>(
 
 /**
  * Runs the callback or replays its record. Calls in one transaction are serialized: database locks do not separate
- * them, and the savepoint of one could undo the writes of another. A failure also rejects the queued calls, which would
- * run after the rollback.
+ * them. A failure also rejects the queued calls, which would run after the rollback. Contention does not, because the
+ * caller may catch it and commit.
  */
 async function runOnce<T>(
   record: OnceRecord,
@@ -207,9 +210,11 @@ async function runOnce<T>(
     throw optionError(CALL_SITE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
   }
   const queue = JSON.stringify([self.transaction, rows]);
-  const call = Promise.resolve(lastCalls.get(queue)).then(() =>
-    enclosingCalls.run([...enclosing, self], () => replayOrRun(record, key, body, codec)),
-  );
+  const call = Promise.resolve(lastCalls.get(queue))
+    .catch((error: unknown) => {
+      if (!record.detectsRollback || !isLockError(error, LockErrorCode.Contended)) throw error;
+    })
+    .then(() => enclosingCalls.run([...enclosing, self], () => replayOrRun(record, key, body, codec)));
   lastCalls.set(queue, call);
   try {
     return await call;
@@ -325,6 +330,7 @@ async function serverRecord(
   return {
     transaction: `${session.dialect}:${readColumn(identity, 'id', key)}`,
     table,
+    detectsRollback: true,
     async read() {
       await lock();
       // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
@@ -345,7 +351,7 @@ function identify(lock: TransactionLock, sql: RecordStatements): Promise<Row> {
   const { connection } = lock.session;
   const identity =
     identifying.get(connection) ??
-    afterOthers(connection, () => lock.one(sql.identify)).finally(() => identifying.delete(connection));
+    lock.afterOthers(() => lock.one(sql.identify)).finally(() => identifying.delete(connection));
   identifying.set(connection, identity);
   return identity;
 }
@@ -390,6 +396,7 @@ function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): Onc
   return {
     transaction: `sqlite:${id}`,
     table,
+    detectsRollback: false,
     async read() {
       // Checked again, because a synchronous transaction callback has committed by now.
       if (!transactionOf(tx, CALL_SITE).isKnownOpen) await requireTransaction(session, key);

@@ -7,187 +7,187 @@ import type { Row } from '../sql/tables/declaration.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import {
-  RELEASE_SAVEPOINT,
-  SET_SAVEPOINT,
-  UNDO_TO_SAVEPOINT,
-  type LockingDialect,
-  type TransactionLock,
-} from './transaction-lock.js';
+import type { LockingDialect, TransactionLock } from './transaction-lock.js';
+import type { TransactionLockSettings } from './transaction-options.js';
 
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
+const SUCCESS = '00000';
 const SERIALIZATION_FAILURE = '40001';
 const DEADLOCK = '40P01';
 const NOT_AVAILABLE = '55P03';
 const CANCELED = '57014';
-const NO_TRANSACTION = '25P01';
 const ABORTED_TRANSACTION = '25P02';
 
-// The server's lock_timeout is set again only if it exceeds the remaining wait by more than this.
-const TIMEOUT_SLACK_MS = 10;
-
+/**
+ * Takes the lock in a `DO` block. A wait that times out is an error, which would abort the transaction, and a rollback
+ * to a savepoint would also undo what the application has sent in the meantime. The block's `EXCEPTION` clause undoes
+ * only the block.
+ */
 export const postgresDialect: LockingDialect = {
-  // SAVEPOINT fails outside a transaction, which is the only reliable check for one. With the extended protocol,
-  // `now()` and `statement_timestamp()` differ outside a transaction too.
-  begin: [SET_SAVEPOINT],
-  recover: [UNDO_TO_SAVEPOINT, RELEASE_SAVEPOINT],
   // A read-only transaction.
   permanent: ['25006'],
 
-  beginError(error: unknown, { key, settings: { callSite } }: TransactionLock): LockError | undefined {
-    const { state } = serverError(error);
-    if (state === NO_TRANSACTION) return notInTransaction(callSite, key, 'BEGIN', error);
-    if (state !== ABORTED_TRANSACTION) return undefined;
-    return new LockTransactionError(
-      `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
-      'aborted',
-      'aborted',
-      { key, cause: error },
-    );
-  },
-
-  async acquire(lock: TransactionLock): Promise<boolean> {
-    await lock.checkTables();
-    return lock.settings.mode === 'advisory' ? lockAdvisory(lock) : lockRow(lock);
-  },
-
-  /**
-   * Takes the token from a sequence while the lock is held, so tokens follow the order of holders. A rollback does not
-   * reset it.
-   */
-  async nextToken(lock: TransactionLock): Promise<bigint> {
-    const { tables, schema } = lock.settings;
-    const names = {
-      fence: postgresDdl.quote({ schema }, tables.fence),
-      nextToken: postgresDdl.quote({ schema }, tables.nextToken),
-    };
-    const { token } = await lock.one(`SELECT ${nextToken(names)} AS token`);
-    return readBigint(token, 'token');
-  },
-
-  async acquireError(error: unknown, lock: TransactionLock, recovery): Promise<LockError | undefined> {
-    const { key } = lock;
-    if (recovery !== undefined) return undefined;
-    switch (serverError(error).state) {
-      case NOT_AVAILABLE:
-        return lock.contended();
-      case CANCELED:
-        return (await wasStatementTimeout(lock)) ? lock.contended() : undefined;
-      case DEADLOCK:
-        return deadlock(
-          key,
-          'usable',
-          'It is still open and keeps its earlier locks; roll it back and retry it, so that the other transactions can continue',
-          error,
-        );
-      case SERIALIZATION_FAILURE:
-        return new LockTransactionError(
-          `"${key}" was not locked: its row is newer than the transaction's snapshot. Run the transaction again; ` +
-            'under READ COMMITTED this does not happen.',
-          'conflict',
-          'usable',
-          { key, cause: error },
-        );
-      default:
-        return undefined;
+  async acquire(lock: TransactionLock): Promise<bigint | undefined> {
+    try {
+      await lock.checkTables();
+      const outcome = await withSetting((setting) => runBlock(lock, setting));
+      const code = readText(outcome['code'], 'code');
+      if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
+      const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
+      throw (await explainCaught(cause, lock)) ?? cause;
+    } catch (error) {
+      if (serverError(error).state !== ABORTED_TRANSACTION) throw error;
+      const { key } = lock;
+      throw new LockTransactionError(
+        `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
+        'aborted',
+        'aborted',
+        { key, cause: error },
+      );
     }
   },
 };
+
+/** The numbers of the settings that are in use. */
+const settingsInUse = new Set<number>();
+
+/**
+ * Gives a call a custom setting of its own, because calls through different wrappers of one connection can overlap.
+ * The names are reused, since each one stays in the session's memory and in `pg_stat_statements`.
+ */
+async function withSetting<T>(work: (setting: string) => Promise<T>): Promise<T> {
+  let number = 0;
+  while (settingsInUse.has(number)) number += 1;
+  settingsInUse.add(number);
+  try {
+    return await work(`nestjs_distributed_lock.call_${number}`);
+  } finally {
+    settingsInUse.delete(number);
+  }
+}
+
+/**
+ * Runs the block, and returns its outcome. A block has neither parameters nor a result, so both pass through a
+ * transaction-local setting. With the key in its text, each key would add an entry to `pg_stat_statements`.
+ *
+ * The setting ends with the transaction, so the outcome also proves that one was open throughout.
+ */
+async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
+  const { key, hash, text, settings } = lock;
+  const digest = keyHash(key);
+  const wait = Math.max(0, Math.ceil(lock.remaining));
+  const request = {
+    hash,
+    text,
+    high: digest.readInt32BE(0),
+    low: digest.readInt32BE(4),
+    wait: wait > MAX_TIMEOUT_MS ? null : wait,
+  };
+  const { demoted } = await lock.one(
+    `SELECT set_config('${setting}', '${JSON.stringify(request)}', true) AS request, ${IS_READ_ONLY}::text AS demoted`,
+  );
+  // A standby or a demoted primary grants locks too, but they exclude nobody on the primary.
+  if (readBoolean(demoted, 'demoted')) {
+    throw new LockUnavailableError(`"${key}" was not locked: ${READ_ONLY}. Roll back, and discard the connection.`, {
+      key,
+    });
+  }
+  await lock.execute(block(settings, setting), wait);
+  const outcome = await lock.find(
+    `SELECT code, message, token FROM jsonb_to_record(${jsonIn(setting)})
+     AS outcome (hash text, code text, message text, token text) WHERE hash = '${hash}'`,
+  );
+  if (outcome === undefined) throw notInTransaction(settings.callSite, key, 'BEGIN', undefined);
+  return outcome;
+}
+
+/** Returns an SQL expression for the value of a setting, which is NULL outside the transaction that has set it. */
+function jsonIn(setting: string): string {
+  return `nullif(current_setting('${setting}', true), '')::jsonb`;
+}
+
+/** Returns the block that serves the request in `setting`, and adds the outcome to it. */
+function block(settings: TransactionLockSettings, setting: string): string {
+  const { mode, fencing, tables } = settings;
+  const quote = (name: string): string => postgresDdl.quote(settings, name);
+  // From a sequence, while the lock is held, so tokens follow the order of holders. A rollback does not reset it.
+  const token = fencing ? nextToken({ fence: quote(tables.fence), nextToken: quote(tables.nextToken) }) : 'NULL';
+  return `DO $lock$
+DECLARE
+  request jsonb := ${jsonIn(setting)};
+  deadline timestamptz := clock_timestamp() + (request ->> 'wait')::int * interval '1 millisecond';
+  former_timeout text := current_setting('lock_timeout');
+  outcome jsonb;
+BEGIN
+  IF request IS NULL THEN RETURN; END IF;
+  BEGIN
+    ${mode === 'advisory' ? LOCK_ADVISORY : lockRow(quote(tables.lock))}
+    PERFORM set_config('lock_timeout', former_timeout, true);
+    outcome := jsonb_build_object('code', '${SUCCESS}', 'token', ${token});
+  EXCEPTION WHEN OTHERS OR query_canceled THEN
+    outcome := jsonb_build_object('code', SQLSTATE, 'message', SQLERRM);
+  END;
+  PERFORM set_config('${setting}', (request || outcome)::text, true);
+END
+$lock$`;
+}
+
+/** Limits the next wait for a lock to the remaining time. A `lock_timeout` of 0 means unlimited. */
+const LIMIT_WAIT = `PERFORM set_config('lock_timeout', CASE WHEN deadline IS NULL THEN 0
+      ELSE greatest(1, ceil(1000 * extract(epoch FROM deadline - clock_timestamp())))::int END::text, true);`;
 
 /**
  * Takes an advisory lock on two 32-bit integers from the key's SHA-256. PostgreSQL keeps such pairs separate from the
  * single 64-bit keys that session-level locks usually use.
  */
-async function lockAdvisory(lock: TransactionLock): Promise<boolean> {
-  const hash = keyHash(lock.key);
-  const pair = `${hash.readInt32BE(0)}, ${hash.readInt32BE(4)}`;
-  if (lock.settings.wait === 0) {
-    const row = await lock.one(
-      `SELECT pg_try_advisory_xact_lock(${pair})::text AS taken, ${IS_READ_ONLY}::text AS demoted`,
-    );
-    refuseReadOnly(row, lock);
-    return readBoolean(row['taken'], 'taken');
-  }
-  // One round trip instead of three. Each step reads the previous step's output, which fixes the order of evaluation.
-  const row = await lock.one(
-    `WITH
-    former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS value),
-    bound AS MATERIALIZED (SELECT value, set_config('lock_timeout', '${lockTimeout(lock.remaining)}', true) AS set FROM former),
-    taken AS MATERIALIZED (SELECT value, CASE WHEN NOT ${IS_READ_ONLY} THEN pg_advisory_xact_lock(${pair}) IS NULL END AS waited FROM bound)
-    SELECT set_config('lock_timeout', value, true) AS taken, (waited IS NULL)::text AS demoted FROM taken`,
-    Math.max(0, lock.remaining),
-  );
-  refuseReadOnly(row, lock);
-  return true;
-}
-
-/** A standby or a demoted primary grants locks too, but they exclude nobody on the primary. */
-function refuseReadOnly(row: Row, { key }: TransactionLock): void {
-  if (!readBoolean(row['demoted'], 'demoted')) return;
-  throw new LockUnavailableError(`"${key}" was not locked: ${READ_ONLY}. Roll back, and discard the connection.`, {
-    key,
-  });
-}
+const LOCK_ADVISORY = `${LIMIT_WAIT}
+    PERFORM pg_advisory_xact_lock((request ->> 'high')::int, (request ->> 'low')::int);`;
 
 /**
  * Locks the key's row, or inserts it if it is missing. An uncommitted insert also excludes others: their inserts wait
  * for this transaction, and then lock the row if it committed, or insert their own if it rolled back.
  */
-async function lockRow(lock: TransactionLock): Promise<boolean> {
-  const { settings, text } = lock;
-  const table = postgresDdl.quote(settings, settings.tables.lock);
-  const hash = `decode('${lock.hash}', 'hex')`;
-  const select =
-    `SELECT 1 AS taken FROM ${table} WHERE key_hash = ${hash} FOR UPDATE` + (settings.wait === 0 ? ' NOWAIT' : '');
-  const insert = `WITH new AS (
-      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, convert_from(decode('${text}', 'hex'), 'UTF8'))
-      ON CONFLICT DO NOTHING RETURNING 1
-    ) SELECT (count(*) > 0)::text AS taken FROM new`;
-  const timeout = new LockTimeout(lock);
-  for (;;) {
-    if (await lock.find(select, await timeout.set())) break;
-    const { taken } = await lock.one(insert, await timeout.set());
-    if (readBoolean(taken, 'taken')) break;
-    // Another transaction committed the row in between, or deleted it during the wait.
-    if (lock.remaining <= 0 && settings.wait > 0) return false;
-  }
-  await timeout.restore();
-  return true;
+function lockRow(table: string): string {
+  const hash = `decode(request ->> 'hash', 'hex')`;
+  return `LOOP
+      ${LIMIT_WAIT}
+      PERFORM FROM ${table} WHERE key_hash = ${hash} FOR UPDATE;
+      EXIT WHEN FOUND;
+      ${LIMIT_WAIT}
+      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, convert_from(decode(request ->> 'text', 'hex'), 'UTF8'))
+      ON CONFLICT DO NOTHING;
+      EXIT WHEN FOUND;
+      IF clock_timestamp() > deadline THEN RAISE lock_not_available; END IF;
+    END LOOP;`;
 }
 
-/** Sets the transaction's `lock_timeout` for the duration of a call, and restores it afterwards. */
-class LockTimeout {
-  #former: string | undefined;
-  #wait = Infinity;
-
-  constructor(private readonly lock: TransactionLock) {}
-
-  /** Limits the next statement's lock wait to the remaining time, and returns that limit in ms. */
-  async set(): Promise<number> {
-    const left = Math.max(0, this.lock.remaining);
-    if (this.#former !== undefined && this.#wait - left <= TIMEOUT_SLACK_MS) return this.#wait;
-    this.#wait = left;
-    const row = await this.lock.one(
-      // The subquery is evaluated first: OFFSET keeps the planner from merging it.
-      `SELECT former, set_config('lock_timeout', '${lockTimeout(left)}', true) AS set, ${IS_READ_ONLY}::text AS demoted
-       FROM (SELECT current_setting('lock_timeout') AS former OFFSET 0) AS setting`,
-    );
-    refuseReadOnly(row, this.lock);
-    this.#former ??= readText(row['former'], 'former');
-    return this.#wait;
+/** Explains an error that the block has caught, after which the transaction is usable. */
+async function explainCaught(cause: { readonly code: string }, lock: TransactionLock): Promise<LockError | undefined> {
+  const { key } = lock;
+  switch (cause.code) {
+    case NOT_AVAILABLE:
+      return lock.contended();
+    case CANCELED:
+      // PostgreSQL can report a lock_timeout as a cancellation, if it fires just as one lock of several is granted.
+      return lock.remaining <= 0 || (await wasStatementTimeout(lock)) ? lock.contended() : undefined;
+    case DEADLOCK:
+      return deadlock(
+        key,
+        'usable',
+        'It is still open and keeps its earlier locks; roll it back and retry it, so that the other transactions can continue',
+        cause,
+      );
+    case SERIALIZATION_FAILURE:
+      return new LockTransactionError(
+        `"${key}" was not locked: its row is newer than the transaction's snapshot. Run the transaction again; ` +
+          'under READ COMMITTED this does not happen.',
+        'conflict',
+        'usable',
+        { key, cause },
+      );
+    default:
+      return undefined;
   }
-
-  async restore(): Promise<void> {
-    const value = Buffer.from(this.#former ?? '', 'utf8').toString('hex');
-    await this.lock.one(
-      `SELECT set_config('lock_timeout', convert_from(decode('${value}', 'hex'), 'UTF8'), true) AS set`,
-    );
-  }
-}
-
-/** Converts a wait in ms to a `lock_timeout`, for which 0 means unlimited. */
-function lockTimeout(wait: number): number {
-  return wait > MAX_TIMEOUT_MS ? 0 : Math.max(1, Math.ceil(wait));
 }
 
 /** Returns whether `statement_timeout` ended the wait. A cancellation by an administrator has the same SQLSTATE. */

@@ -1,6 +1,6 @@
 import { systemClock } from '../core/contract/index.js';
 import { bounded } from '../core/deadline.js';
-import { LockContendedError, LockUnavailableError, type LockError } from '../core/errors/index.js';
+import { isLockError, LockContendedError, LockErrorCode, LockUnavailableError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
@@ -10,34 +10,33 @@ import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
-/** The server-specific parts of a transaction lock. */
+/**
+ * The server-specific parts of a transaction lock. A dialect never rolls back, not even to a savepoint: the application
+ * may have sent statements of its own in between.
+ */
 export interface LockingDialect {
-  /** Statements that set the savepoint, and fail outside of a transaction. */
-  readonly begin: readonly string[];
-  /** Statements that remove the savepoint after a failed acquisition, and leave the transaction usable. */
-  readonly recover: readonly string[];
   /** The error codes for which a retry cannot help. */
   readonly permanent: readonly unknown[];
-  /** Explains why the savepoint could not be set, or returns `undefined` to report the server's error. */
-  beginError(error: unknown, lock: TransactionLock): LockError | undefined;
-  /** Acquires the lock, and returns whether that succeeded within the wait. */
-  acquire(lock: TransactionLock): Promise<boolean>;
-  /** Issues a fencing token, while the lock is held. */
-  nextToken(lock: TransactionLock): Promise<bigint>;
-  /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
-  acquireError(error: unknown, lock: TransactionLock, recovery: Recovery): Promise<LockError | undefined>;
+  /**
+   * Acquires the lock, and verifies that a transaction was open throughout.
+   *
+   * @returns the fencing token, if the settings ask for one
+   * @throws the caller's error, or the server's if the dialect has no explanation for it
+   */
+  acquire(lock: TransactionLock): Promise<bigint | undefined>;
 }
 
-/** The failure of {@link LockingDialect.recover}, or `undefined` if it succeeded. */
-type Recovery = { readonly failure: unknown } | undefined;
+/** The calls on one connection, which are numbered in their order of arrival. */
+interface CallQueue {
+  /** The number of calls so far. */
+  count: number;
+  /** Resolves when the last call has settled. */
+  settled: Promise<unknown>;
+  /** The latest failure, and the number of the last call that shares it. */
+  failure?: { readonly error: unknown; readonly upTo: number };
+}
 
-// The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
-// enough, since calls on a connection are serialized.
-const NAME = 'nestjs_distributed_lock_7c41e09ab25d';
-
-export const SET_SAVEPOINT = `SAVEPOINT ${NAME}`;
-export const UNDO_TO_SAVEPOINT = `ROLLBACK TO SAVEPOINT ${NAME}`;
-export const RELEASE_SAVEPOINT = `RELEASE SAVEPOINT ${NAME}`;
+const queues = new WeakMap<object, CallQueue>();
 
 /** The tables that have passed {@link TransactionLock.checkTables}, by pool. */
 const checked = new WeakMap<object, Set<string>>();
@@ -49,8 +48,10 @@ export class TransactionLock {
   /** The key for display, also in hexadecimal. */
   readonly text: string;
   readonly #start = systemClock.now();
-  /** Whether a statement has timed out and is still in flight. Any further statement would queue behind it. */
-  #timedOut = false;
+  readonly #queue: CallQueue;
+  /** The number of calls that the connection had received when this one got its first reply. */
+  #callsAtFirstReply: number | undefined;
+  #hasTimedOut = false;
 
   constructor(
     readonly session: TransactionExecutor,
@@ -59,6 +60,8 @@ export class TransactionLock {
   ) {
     this.hash = keyHash(key).toString('hex');
     this.text = Buffer.from(readableKey(key), 'utf8').toString('hex');
+    this.#queue = queues.get(session.connection) ?? { count: 0, settled: Promise.resolve() };
+    queues.set(session.connection, this.#queue);
   }
 
   /** The time since the call began, in ms. */
@@ -69,6 +72,41 @@ export class TransactionLock {
   /** The remaining wait in ms; 0 or less once it has expired. */
   get remaining(): number {
     return this.settings.wait - this.waited;
+  }
+
+  /** Whether a statement of the call has succeeded. */
+  get hasReply(): boolean {
+    return this.#callsAtFirstReply !== undefined;
+  }
+
+  /** Whether a statement has timed out and is still in flight. Any further statement would queue behind it. */
+  get hasTimedOut(): boolean {
+    return this.#hasTimedOut;
+  }
+
+  /**
+   * Runs `work` after the earlier calls on the connection. They would share a savepoint and the session's settings, and
+   * pg deprecates a query on a busy client.
+   *
+   * A failure other than contention also fails the queued calls. The transaction has ended or is about to, and they
+   * would continue in that of the connection's next user. Calls that arrived after the first reply are spared, because
+   * they may come from that user.
+   */
+  afterOthers<T>(work: () => Promise<T>): Promise<T> {
+    const queue = this.#queue;
+    const number = (queue.count += 1);
+    const call = queue.settled.then(async () => {
+      if (queue.failure !== undefined && number <= queue.failure.upTo) throw queue.failure.error;
+      try {
+        return await work();
+      } catch (error) {
+        const upTo = this.#callsAtFirstReply ?? queue.count;
+        if (!isLockError(error, LockErrorCode.Contended)) queue.failure = { error, upTo };
+        throw error;
+      }
+    });
+    queue.settled = call.catch(() => undefined);
+    return call;
   }
 
   contended(): LockContendedError {
@@ -124,29 +162,20 @@ export class TransactionLock {
     }
   }
 
-  /** Removes the savepoint of a call that has failed. */
-  async recover(dialect: LockingDialect): Promise<Recovery> {
-    if (this.#timedOut) return { failure: undefined };
-    try {
-      for (const text of dialect.recover) await this.execute(text);
-      return undefined;
-    } catch (failure) {
-      return { failure };
-    }
-  }
-
   /** Rejects if there is no reply within `wait` plus `commandTimeout`. */
-  #bounded(reply: Promise<unknown>, wait: number): Promise<unknown> {
+  async #bounded(reply: Promise<unknown>, wait: number): Promise<unknown> {
     const timeout = wait + this.settings.commandTimeout;
     const late = (): LockUnavailableError => {
-      this.#timedOut = true;
+      this.#hasTimedOut = true;
       return new LockUnavailableError(
         `"${this.key}": the database did not reply within ${Math.round(timeout)} ms. ` +
           'The state of the transaction is unknown: roll it back, or discard its connection.',
         { key: this.key },
       );
     };
-    return bounded(() => reply, { timeout, late });
+    const result = await bounded(() => reply, { timeout, late });
+    this.#callsAtFirstReply ??= this.#queue.count;
+    return result;
   }
 }
 

@@ -173,7 +173,7 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
         await expect(library.transaction((tx) => lockInTransaction(tx, 'k'))).rejects.toThrow(/BEGIN IMMEDIATE/);
       });
     } else {
-      concurrentTransactions(dialect, name, () => library, table);
+      concurrentTransactions(dialect, () => library, table);
     }
   });
 

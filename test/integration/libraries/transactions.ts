@@ -14,7 +14,6 @@ import { until } from '../../support/time.js';
 /** Defines the tests that need several transactions at a time. @param table qualifies a table name */
 export function concurrentTransactions(
   dialect: 'postgres' | 'mysql',
-  name: string,
   library: () => Opened,
   table: (own: string) => string,
 ): void {
@@ -137,27 +136,44 @@ export function concurrentTransactions(
       }
     });
 
-    // postgres.js rolls back a transaction in which any statement has failed.
-    if (!name.includes('postgres.js'))
-      it('leaves the transaction usable when the wait times out', async () => {
-        const key = `usable:${randomUUID()}`;
-        const id = randomUUID();
-        await transaction(async (holder) => {
-          await lockInTransaction(holder, key, { mode });
-          await transaction(async (tx, sql) => {
-            await sql(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 7)`);
-            const start = performance.now();
-            await expect(lockInTransaction(tx, key, { mode, wait: 100 })).rejects.toMatchObject({
-              code: LockErrorCode.Contended,
-            });
-            expect(performance.now() - start).toBeGreaterThan(90);
-            await sql(`UPDATE ${table('counter')} SET value = 8 WHERE id = '${id}'`);
-            await lockInTransaction(tx, `${key}:another`, { mode });
-          });
-        });
-        const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
-        expect(Number(row!['value'])).toBe(8);
+    it('keeps the writes of concurrent branches when one of them catches contention', async () => {
+      const id = randomUUID();
+      await transaction((_, sql) => sql(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 0)`));
+      await transaction(async (holder) => {
+        await lockInTransaction(holder, `${id}:2`, { mode });
+        const outcomes = await transaction((tx, sql) =>
+          Promise.allSettled(
+            [1, 2, 3].map(async (item) => {
+              await lockInTransaction(tx, `${id}:${item}`, { mode, wait: 50 });
+              await sql(`UPDATE ${table('counter')} SET value = value + 1 WHERE id = '${id}'`);
+            }),
+          ),
+        );
+        expect(outcomes[1]).toMatchObject({ reason: { code: LockErrorCode.Contended } });
       });
+      const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
+      expect(Number(row!['value'])).toBe(2);
+    });
+
+    it('leaves the transaction usable when the wait times out', async () => {
+      const key = `usable:${randomUUID()}`;
+      const id = randomUUID();
+      await transaction(async (holder) => {
+        await lockInTransaction(holder, key, { mode });
+        await transaction(async (tx, sql) => {
+          await sql(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 7)`);
+          const start = performance.now();
+          await expect(lockInTransaction(tx, key, { mode, wait: 100 })).rejects.toMatchObject({
+            code: LockErrorCode.Contended,
+          });
+          expect(performance.now() - start).toBeGreaterThan(90);
+          await sql(`UPDATE ${table('counter')} SET value = 8 WHERE id = '${id}'`);
+          await lockInTransaction(tx, `${key}:another`, { mode });
+        });
+      });
+      const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
+      expect(Number(row!['value'])).toBe(8);
+    });
 
     it('keeps the transactions behind one request-scoped proxy apart', async () => {
       let waiting: Promise<unknown> | undefined;

@@ -8,6 +8,7 @@ import { lockInTransaction, LockTransactionError, type SqlAdapter } from '../../
 import { onMysql, SERVER_NAME, sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import { abandonedWork, concurrentWork, type Connection } from './concurrent-work.js';
 import { acrossProcesses } from './processes.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;
@@ -65,7 +66,9 @@ function adapterOf(query: (text: string) => Promise<unknown>): SqlAdapter {
 beforeAll(async () => {
   server = await sharedMysql();
   const connection = await connect();
-  for (const statement of mysqlSchema({ feature: 'transaction' })) await connection.query(statement);
+  for (const feature of ['transaction', 'once'] as const) {
+    for (const statement of mysqlSchema({ feature })) await connection.query(statement);
+  }
   await connection.query('CREATE TABLE IF NOT EXISTS counter (id VARCHAR(64) PRIMARY KEY, value INT NOT NULL)');
 }, 90_000);
 afterAll(async () => {
@@ -530,6 +533,15 @@ describe('lockInTransaction with the MySQL 8 protocol', () => {
     });
   });
 });
+
+async function connection(): Promise<Connection> {
+  const tx = await connect();
+  return { tx: () => tx, sql: async (text) => (await tx.query(text))[0] as Record<string, unknown>[] };
+}
+
+// On MySQL, every contended call takes a second.
+concurrentWork(`on ${SERVER_NAME}`, { connect: connection, modes: ['row'], runs: onMysql ? 15 : 100 });
+abandonedWork(connection);
 
 acrossProcesses('row', {
   url: () => server.url,

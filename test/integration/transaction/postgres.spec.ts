@@ -3,12 +3,18 @@ import { createHash, randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
-import { lockInTransaction, LockTransactionError, onceInTransaction } from '../../../lib/transaction/index.js';
+import {
+  lockInTransaction,
+  LockTransactionError,
+  onceInTransaction,
+  type SqlClient,
+} from '../../../lib/transaction/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
+import { abandonedWork, concurrentWork, type Connection } from './concurrent-work.js';
 import { acrossProcesses } from './processes.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
@@ -42,7 +48,9 @@ async function waits(client: pg.Client): Promise<void> {
 beforeAll(async () => {
   server = await sharedPostgres();
   const client = await connect();
-  for (const statement of postgresSchema({ feature: 'transaction' })) await client.query(statement);
+  for (const feature of ['transaction', 'once'] as const) {
+    for (const statement of postgresSchema({ feature })) await client.query(statement);
+  }
   await client.query('CREATE TABLE IF NOT EXISTS counter (id text PRIMARY KEY, value int NOT NULL)');
 });
 afterAll(async () => {
@@ -51,9 +59,7 @@ afterAll(async () => {
 });
 
 it('sends the statements of concurrent calls one at a time, because pg deprecates a query on a busy client', async () => {
-  const client = await connect();
-  for (const statement of postgresSchema({ feature: 'once' })) await client.query(statement);
-  const tx = await begin(client);
+  const tx = await begin();
   const query = tx.query.bind(tx) as (config: unknown) => Promise<unknown>;
   const overlapping: unknown[] = [];
   let inFlight = 0;
@@ -69,7 +75,23 @@ it('sends the statements of concurrent calls one at a time, because pg deprecate
   expect(overlapping).toEqual([]);
 });
 
-describe.each(['advisory', 'row'] as const)('lockInTransaction on PostgreSQL, %s', (mode) => {
+async function connection(wrap = (client: pg.Client): SqlClient => client): Promise<Connection> {
+  const client = await connect();
+  return { tx: () => wrap(client), sql: async (text) => (await client.query(text)).rows };
+}
+
+const adapterOf = (client: pg.Client): SqlClient => ({
+  dialect: 'postgres',
+  query: async (text: string) => (await client.query(text)).rows,
+  execute: async (text: string) => (await client.query(text)).rowCount ?? 0,
+});
+
+const modes = ['advisory', 'row'] as const;
+concurrentWork('through one client', { connect: connection, modes, runs: 100 });
+concurrentWork('through an adapter for each call', { connect: () => connection(adapterOf), modes, runs: 100 });
+abandonedWork(connection);
+
+describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
   it.each([
     ['binary results', { binary: true }],
     ['parsers that give objects', { types: { getTypeParser: () => (value: unknown) => ({ value }) } }],

@@ -81,23 +81,20 @@ describe('the arguments of lockInTransaction', () => {
     });
   });
 
-  it('describes the contention if the savepoint cannot be rolled back afterwards', async () => {
-    const query = async (text: string) => {
-      if (text.startsWith('ROLLBACK')) throw new Error('the connection was closed');
-      return [{ taken: 'false', demoted: 'false' }];
-    };
-    await expect(lock({ ...tx, query, execute: query }, 'k', { mode: 'advisory', wait: 0 })).rejects.toMatchObject({
-      code: LockErrorCode.Unavailable,
-      detail: expect.stringContaining('"k" is locked by another owner'),
-    });
+  it.each([
+    [0, LockErrorCode.Contended],
+    [60_000, LockErrorCode.Unavailable],
+  ])("reports PostgreSQL's cancellation of a wait of %d ms as %s", async (wait, code) => {
+    const query = async () => [{ demoted: 'false', code: '57014', message: 'canceling statement due to user request' }];
+    await expect(lock({ ...tx, query }, 'k', { wait })).rejects.toMatchObject({ code });
   });
 
   it('finds the code of the server in the errors that libraries wrap', async () => {
-    const inside = Object.assign(new Error('deep'), { code: '25P01' });
+    const inside = Object.assign(new Error('deep'), { code: '25P02' });
     const wrappers = [
       { driverError: inside },
       { cause: inside },
-      { code: 'P2010', meta: { code: '25P01' } },
+      { code: 'P2010', meta: { code: '25P02' } },
       { previous: { cause: inside } },
     ];
     for (const wrapper of wrappers) {
@@ -105,8 +102,7 @@ describe('the arguments of lockInTransaction', () => {
         throw Object.assign(new Error('wrapped'), wrapper);
       };
       await expect(lock({ dialect: 'postgres', query, execute: query }, 'k')).rejects.toMatchObject({
-        code: LockErrorCode.Options,
-        message: expect.stringContaining('not in a transaction'),
+        reason: 'aborted',
       });
     }
   });
