@@ -37,6 +37,9 @@ export class LockService {
    * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`.
    * {@link withLock} releases automatically.
    *
+   * Release a lock that lasts as long as the application in `onModuleDestroy()`. The shutdown waits for it before
+   * `onApplicationShutdown()`.
+   *
    * @throws LockContendedError if another owner holds the key for longer than `wait`
    * @throws LockReentrancyError if that owner is the caller's own async call chain
    * @throws LockUnavailableError if the store fails or does not reply within `wait`

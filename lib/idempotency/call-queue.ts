@@ -89,7 +89,8 @@ export class CallQueue {
       const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const [since, gone] = [this.clock.now(), new AbortController()];
-      const waiter: QueuedCall = { call, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
+      const description = `a waiter for "${call.key}"`;
+      const waiter: QueuedCall = { call, description, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
       if (call.wait > 0) this.#awaitDeadline(waiter);

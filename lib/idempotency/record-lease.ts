@@ -26,6 +26,10 @@ export class RecordLease implements Activity {
     this.#renewAfter(call.lockTtl / 3);
   }
 
+  get description(): string {
+    return `the idempotent call "${this.call.key}"`;
+  }
+
   /**
    * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. If another call has taken
    * over, waits for it like a repeated call. Never rejects.

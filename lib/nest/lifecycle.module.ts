@@ -2,16 +2,20 @@ import {
   Inject,
   Logger,
   Module,
-  type BeforeApplicationShutdown,
   type OnApplicationShutdown,
   type OnModuleDestroy,
   type OnModuleInit,
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { GracePeriod } from '../core/engine/grace-period.js';
+import { GracePeriod, type ApplicationState, type ShutdownWait } from '../core/engine/grace-period.js';
+import { systemClock } from '../utils/clock.js';
+import { printable } from '../utils/printable.js';
 import { setModuleDistance } from './nest-internals.js';
 
 const logger = new Logger('LockModule');
+
+const LONG_WAIT_MS = 1_000;
+const MAX_LOGGED_ACTIVITIES = 5;
 
 interface ShutdownParticipant {
   /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
@@ -23,11 +27,10 @@ interface ShutdownParticipant {
 /**
  * Shuts down the locks and the idempotency records of an application around its own hooks:
  *
- * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, because such a hook may await a leader's work.
- * 2. After the last `beforeApplicationShutdown()`, queued and running calls finish while the servers can still reply.
- * 3. Before the first `onApplicationShutdown()`, in which ORMs close, so do the calls that the servers have accepted in
- *    the meantime.
- * 4. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts
+ * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, and queued and running calls finish. Servers and
+ *    consumers accept work during this wait, so it must precede the hooks that destroy what the work depends on.
+ * 2. Before the first `onApplicationShutdown()`, in which ORMs close, so do the calls that have begun in the meantime.
+ * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer such as BullMQ still starts
  *    work.
  */
 export class Shutdown {
@@ -37,23 +40,37 @@ export class Shutdown {
     this.participants.push(participant);
   }
 
-  begin(): GracePeriod[] {
-    return this.participants.map((participant) => participant.begin());
-  }
-
-  async finishCalls(servers: 'open' | 'closed'): Promise<void> {
-    await Promise.all(this.begin().map((period) => period.finishCalls(servers)));
+  async finishCalls(application: ApplicationState): Promise<void> {
+    const waits = this.begin().map((period) => period.finishCalls(application));
+    await awaitAndLog(waits, application === 'intact' ? 'onModuleDestroy()' : 'onApplicationShutdown()');
   }
 
   async close(): Promise<void> {
     const periods = this.begin();
-    await GracePeriod.idle(periods);
+    await awaitAndLog([GracePeriod.idle(periods)], 'the stores close');
     await Promise.all(this.participants.map((participant) => participant.close()));
     // Their errors may have reached nobody, because the clients have been disconnected.
     const refused = periods.reduce((sum, { refusedCalls }) => sum + refusedCalls, 0);
     if (refused > 0)
       logger.warn(`The shutdown refused ${refused} waiting call(s). Raise shutdownTimeout to let them run.`);
   }
+
+  private begin(): GracePeriod[] {
+    return this.participants.map((participant) => participant.begin());
+  }
+}
+
+/** Logs once what the waits are waiting for, if they are long. @param next the step of the shutdown that follows */
+async function awaitAndLog(waits: readonly ShutdownWait[], next: string): Promise<void> {
+  const timer = systemClock.after(LONG_WAIT_MS, () => {
+    const pending = [...new Set(waits.flatMap((wait) => wait.pending()).map(({ description }) => description))];
+    if (pending.length === 0) return;
+    const omitted = pending.splice(MAX_LOGGED_ACTIVITIES).length;
+    const list = printable(pending.join(', ')) + (omitted > 0 ? ` and ${omitted} more` : '');
+    logger.log(`Before ${next}, the shutdown waits up to shutdownTimeout for ${list}.`);
+  });
+  await Promise.all(waits.map(({ finished }) => finished));
+  timer.cancel();
 }
 
 export interface StartupParticipant {
@@ -83,9 +100,7 @@ class HookOrder {
  * on its version. With one sentinel at each end, the first to be called precedes all other modules, and the second
  * follows them.
  */
-abstract class SentinelModule
-  implements OnModuleInit, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
-{
+abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplicationShutdown {
   @Inject(Startup) private readonly startup!: Startup;
   @Inject(Shutdown) private readonly shutdown!: Shutdown;
   @Inject(HookOrder) private readonly order!: HookOrder;
@@ -108,18 +123,14 @@ abstract class SentinelModule
     }
   }
 
-  onModuleDestroy(): void {
+  async onModuleDestroy(): Promise<void> {
     this.order.firstAtShutdown ??= this.distance;
-    this.shutdown.begin();
-  }
-
-  async beforeApplicationShutdown(): Promise<void> {
-    if (this.isLast) await this.shutdown.finishCalls('open');
+    if (!this.isLast) await this.shutdown.finishCalls('intact');
   }
 
   async onApplicationShutdown(): Promise<void> {
     if (this.isLast) await this.shutdown.close();
-    else await this.shutdown.finishCalls('closed');
+    else await this.shutdown.finishCalls('destroyed');
   }
 
   /** Does not count calls, because Nest 10 and 11 run overlapping shutdowns side by side. */

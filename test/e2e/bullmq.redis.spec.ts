@@ -146,6 +146,7 @@ it('completes its active jobs at shutdown although the application quits the cli
 
     async onModuleDestroy(): Promise<void> {
       await client.quit();
+      await held.release();
     }
   }
   const client = new Redis(redis.url);
@@ -160,8 +161,10 @@ it('completes its active jobs at shutdown although the application quits the cli
     .compile();
   await closing.init();
   const names = ['a', 'b', 'c', 'd', 'e'];
+  // The shutdown does not wait for the jobs behind this lock before the hooks.
+  const held = await closing.get(LockService).acquire('account');
   await closing.get<Queue>(getQueueToken('draining')).addBulk(names.map((name) => ({ name, data: {} })));
-  await until(async () => (await keysOf(closing).waiting('account')) === 4);
+  await until(async () => (await keysOf(closing).waiting('account')) === 5);
 
   await closing.close();
 

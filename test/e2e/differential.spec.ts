@@ -366,12 +366,13 @@ describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
 
   it('serves the same requests during a shutdown', async () => {
     const results = await compare(async ({ app, gate, close, http, graphql, message }) => {
-      const running = http('handler/gated');
-      await gate.reached;
+      let running: ReturnType<typeof http> | undefined;
       const during: unknown[] = [];
       // As an application does that waits for its load balancer.
       Object.assign(app.get(SentryModule), {
         async beforeApplicationShutdown() {
+          running = http('handler/gated');
+          await gate.reached;
           during.push(await http('service/object'), await graphql('object'), await message('object'));
           gate.open();
         },
@@ -400,13 +401,12 @@ describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
 
     it('leaves the remaining jobs in their queue at a shutdown', async () => {
       const result = await compare(
-        async ({ app, queue, gate, effects, close, jobCounts }) => {
+        async ({ queue, gate, effects, close, jobCounts }) => {
           await queue().addBulk(
             Array.from({ length: 200 }, (_, index) => ({ name: 'act', data: index === 0 ? 'gated' : 'object' })),
           );
           await gate.reached;
-          Object.assign(app.get(SentryModule), { onModuleDestroy: () => gate.open() });
-          await close();
+          await Promise.all([close(), nextTurn().then(() => gate.open())]);
           const { completed = 0, failed, waiting = 0 } = await jobCounts();
           // How many jobs start before the worker closes is a matter of timing.
           const ran = effects.splice(0).length;

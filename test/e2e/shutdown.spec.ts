@@ -95,16 +95,77 @@ describe('a shutdown', () => {
     expect(performance.now() - since).toBe(0);
   });
 
-  it('lets running work finish before the first onApplicationShutdown() hook', async () => {
+  it.each(HOOKS)('lets running and queued work finish before the first %s() hook', async (hook) => {
     const order: string[] = [];
     const { app, locks } = await start(
       LockModule.forRoot({ store: memoryStore() }),
-      withHook('onApplicationShutdown', () => order.push('closed')),
+      withHook(hook, () => order.push('closed')),
     );
-    void locks.withLock('key', () => elapse(2_000).then(() => order.push('finished')));
+    const work = (name: string) => () => elapse(2_000).then(() => order.push(name));
+    void locks.withLock('key', work('running'));
+    void locks.withLock('key', work('queued'));
     await elapse(10);
     await app.close();
-    expect(order).toEqual(['finished', 'closed']);
+    expect(order).toEqual(['running', 'queued', 'closed']);
+  });
+
+  it('lets work that began during its first wait finish before the first onApplicationShutdown() hook', async () => {
+    const order: string[] = [];
+    const { app, locks } = await start(
+      LockModule.forRoot({ store: memoryStore() }),
+      ...HOOKS.map((hook) => withHook(hook, () => order.push(hook))),
+    );
+    void locks.withLock('early', () => elapse(500));
+    void elapse(100).then(() => locks.withLock('late', () => elapse(2_000).then(() => order.push('late'))));
+    await app.close();
+    expect(order).toEqual(['onModuleDestroy', 'beforeApplicationShutdown', 'late', 'onApplicationShutdown']);
+  });
+
+  it.each(['onModuleDestroy', 'beforeApplicationShutdown'] as const)(
+    'is not delayed by a lock from acquire() that %s() releases',
+    async (hook) => {
+      const { app, locks } = await start(
+        LockModule.forRoot({ store: memoryStore() }),
+        withHook(hook, () => lock.release()),
+      );
+      const lock: Lock = await locks.acquire('key');
+      const queued = locks.withLock('key', () => 'ran');
+      expect(await secondsOf(app.close())).toBe(0);
+      expect(await queued).toBe('ran');
+    },
+  );
+
+  it('logs once what a wait of over a second is waiting for', async () => {
+    const stop = new AbortController();
+    const { app, locks } = await start(
+      LockModule.forRoot({ store: memoryStore() }),
+      withHook('onModuleDestroy', () => stop.abort()),
+    );
+    using log = jest.spyOn(Logger.prototype, 'log');
+    const loop = locks.withLock('loop\n', async () => {
+      while (!stop.signal.aborted) await elapse(100);
+    });
+    void locks.withLock('short', () => elapse(900));
+    void locks.runJob('report', { tick: new Date() }, () => elapse(3_000));
+    for (const key of ['a', 'a', 'a', 'b', 'c', 'd']) void locks.withLock(key, () => elapse(1_500));
+    await elapse(10);
+    expect(await secondsOf(app.close())).toBe(10);
+    await loop;
+    expect(log.mock.calls).toEqual([
+      [
+        'Before onModuleDestroy(), the shutdown waits up to shutdownTimeout for the job "report", the holder of "loop\\u000a", ' +
+          'the holder of "a", the holder of "b", the holder of "c" and 2 more.',
+      ],
+    ]);
+  });
+
+  it('logs nothing about a shorter wait', async () => {
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    using log = jest.spyOn(Logger.prototype, 'log');
+    void locks.withLock('key', () => elapse(900));
+    await app.close();
+    await elapse(1_000);
+    expect(log).not.toHaveBeenCalled();
   });
 
   it('lets a call that is granted just before shutdownTimeout finish, and reports those that it refuses', async () => {
@@ -181,12 +242,12 @@ if (hasServer('redis')) {
         LockModule.forRoot({ store: redisStore({ client, commandTimeout: '10s' }) }),
         hooked,
       );
-      const running = locks.withLock('key', () => gate.pass().then(() => 'finished'));
-      await gate.reached;
-      // This hook runs only after the calls in flight have ended.
+      const lock = await locks.acquire('key');
+      const running = gate.pass().then(() => lock.release());
+      // This hook runs only after the lock has been released.
       if (hook === 'onApplicationShutdown') gate.open();
       await app.close();
-      expect(await running).toBe('finished');
+      expect(await running).toBe(true);
       expect(late).toBe('ran');
     } finally {
       await server.stop();

@@ -13,7 +13,11 @@ export class Caller {
   acquiredKeys = 0;
   readonly #asyncContext = new AsyncResource('DistributedLock');
 
-  constructor(private readonly context: EngineContext) {
+  /** @param isManual whether the caller releases the lock itself, instead of running a callback under it */
+  constructor(
+    private readonly context: EngineContext,
+    readonly isManual: boolean,
+  ) {
     this.since = context.clock.now();
   }
 

@@ -8,15 +8,29 @@ const POLL_INTERVAL_MS = 20;
 export interface Activity {
   /** The identity of its call, which goes from waits to holds. */
   readonly call: object;
+  /** What it is, for the log, such as `the job "report"`. */
+  readonly description: string;
   /** Whether it is a wait, so that an interruption drops its call. */
   readonly isWaiting?: boolean;
   /** Whether its call is a stream that may never end by itself. */
   readonly isEndless?: boolean;
-  /** Whether it waits for a key that such a stream holds. */
-  readonly isBehindEndless?: boolean;
+  /** Whether its caller releases the lock manually, which may be in a shutdown hook. */
+  readonly isManual?: boolean;
+  /** For a wait: the holds of its key in this process. */
+  readonly holds?: readonly Activity[];
   /** Called once, when its time is up. */
   interrupt?(): void;
 }
+
+/** One wait of the shutdown. */
+export interface ShutdownWait {
+  readonly finished: Promise<void>;
+  /** Returns the activities that it is still waiting for. */
+  pending(): Activity[];
+}
+
+/** Whether the application is still whole, or has destroyed its providers and closed its servers. */
+export type ApplicationState = 'intact' | 'destroyed';
 
 /**
  * The time from the start of a shutdown until the stores close. Servers and consumers still start work in it, so calls
@@ -48,33 +62,38 @@ export class GracePeriod {
   }
 
   /** Waits until all periods are idle at once, because work in one may start work in another. */
-  static async idle(periods: readonly GracePeriod[]): Promise<void> {
+  static idle(periods: readonly GracePeriod[]): ShutdownWait {
     const start = systemClock.now();
-    const isBusy = (period: GracePeriod): boolean =>
-      systemClock.now() - start < period.#maxWait && period.#withTime().length > 0;
-    while (periods.some(isBusy)) await sleep(systemClock, POLL_INTERVAL_MS);
-    // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
-    for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
+    const pending = (): Activity[] =>
+      periods.flatMap((period) => (systemClock.now() - start < period.#maxWait ? period.#withTime() : []));
+    return waitFor(pending, () => {
+      // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
+      for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
+    });
   }
 
   /**
    * Waits for the calls that are queued or running now, but not for later ones: under steady load, there always are
-   * some. It never waits for an endless stream, and for the calls behind one only once the servers have disconnected
-   * their clients.
+   * some. It leaves out what only a later step of the shutdown may end: always an endless stream, and while the
+   * application is intact, a manual lock and the calls behind either.
    */
-  async finishCalls(servers: 'open' | 'closed'): Promise<void> {
+  finishCalls(application: ApplicationState): ShutdownWait {
     const [start, waited, maxWait] = [systemClock.now(), this.#waited, this.#maxWait];
-    const accepted = callsOf(this.activities().filter(({ isEndless }) => !isEndless));
-    const isBusy = (): boolean => {
-      const activities = this.#withTime();
-      const blocked = callsOf(activities.filter((each) => servers === 'open' && each.isBehindEndless));
-      return activities.some(({ call }) => accepted.has(call) && !blocked.has(call));
+    const isIntact = application === 'intact';
+    const endsLater = ({ isEndless = false, isManual = false }: Activity): boolean =>
+      isEndless || (isIntact && isManual);
+    const accepted = callsOf(this.activities().filter((activity) => !endsLater(activity)));
+    const pending = (): Activity[] => {
+      const activities = systemClock.now() - start < maxWait ? this.#withTime() : [];
+      const blocked = callsOf(activities.filter(({ holds }) => isIntact && holds?.some(endsLater)));
+      return activities.filter(({ call }) => accepted.has(call) && !blocked.has(call));
     };
-    while (isBusy() && systemClock.now() - start < maxWait) await sleep(systemClock, POLL_INTERVAL_MS);
-    // Not `+=`, which would count the time of overlapping shutdowns twice.
-    this.#waited = waited + Math.min(systemClock.now() - start, maxWait);
-    // A call that is no longer awaited must not start while the application closes its connections.
-    if (this.timeout > 0) this.#interruptOverdue();
+    return waitFor(pending, () => {
+      // Not `+=`, which would count the time of overlapping shutdowns twice.
+      this.#waited = waited + Math.min(systemClock.now() - start, maxWait);
+      // A call that is no longer awaited must not start while the application closes its connections.
+      if (this.timeout > 0) this.#interruptOverdue();
+    });
   }
 
   /** Must be called before the remaining waiters are refused. */
@@ -115,6 +134,14 @@ export class GracePeriod {
       activity.interrupt?.();
     }
   }
+}
+
+function waitFor(pending: () => Activity[], onFinished: () => void): ShutdownWait {
+  const poll = async (): Promise<void> => {
+    while (pending().length > 0) await sleep(systemClock, POLL_INTERVAL_MS);
+    onFinished();
+  };
+  return { finished: poll(), pending };
 }
 
 function callsOf(activities: readonly Activity[]): Set<object> {

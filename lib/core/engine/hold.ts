@@ -251,6 +251,14 @@ export class Hold implements LeaseListener, Activity, Queued<Hold> {
     return this.#caller;
   }
 
+  get description(): string {
+    return this.isManual ? `the release of "${this.key}"` : `the holder of "${this.key}"`;
+  }
+
+  get isManual(): boolean {
+    return this.#caller.isManual;
+  }
+
   get isEndless(): boolean {
     return this.request.endless === true;
   }

@@ -150,7 +150,7 @@ export class LockEngine implements LockTelemetrySource {
   async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
     let holds: HoldSet;
     try {
-      holds = await this.#acquireAll(call);
+      holds = await this.#acquireAll(call, new Caller(this.#context, false));
     } catch (error) {
       if (call.onContended !== undefined && error instanceof LockContendedError) return call.onContended(error);
       throw error;
@@ -173,8 +173,8 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   /** Runs work that holds no lock, but that the shutdown waits for as it does for a holder. */
-  async runTask<T>(work: () => Promise<T>): Promise<T> {
-    const task: Activity = { call: {} };
+  async runTask<T>(description: string, work: () => Promise<T>): Promise<T> {
+    const task: Activity = { call: {}, description };
     this.#tasks.add(task);
     try {
       return await this.#currentTask.run(task, work);
@@ -185,7 +185,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires the keys of a call for a caller that releases them manually. */
   async acquireHandle(call: LockCall): Promise<Lock> {
-    return this.#handleOf(await this.#acquireAll(call));
+    return this.#handleOf(await this.#acquireAll(call, new Caller(this.#context, true)));
   }
 
   /**
@@ -196,7 +196,7 @@ export class LockEngine implements LockTelemetrySource {
    */
   async resume(call: LockCall, owners: readonly string[]): Promise<Lock> {
     const { backend, keys, options } = call;
-    const caller = new Caller(this.#context);
+    const caller = new Caller(this.#context, true);
     const holds = new HoldSet(this.#context, backend, keys, caller);
     if (!options.enabled) return this.#handleOf(holds);
     requireTransfer(backend, 'resume()');
@@ -204,7 +204,7 @@ export class LockEngine implements LockTelemetrySource {
     this.#refuseIfClosed(keys[0]);
 
     // The first transfer spends the handle, so the shutdown waits for the call as it does for a holder.
-    const task: Activity = { call: caller };
+    const task: Activity = { call: caller, description: `the transfer of "${holds.key}"`, isManual: true };
     this.#tasks.add(task);
     this.#context.pending.add();
     try {
@@ -229,7 +229,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires a single key, for the `@nestjs/locks` adapter and the conformance suite, which work on the hold. */
   async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
-    const hold = await this.#enqueue(backend, request, new Caller(this.#context)).promise;
+    const hold = await this.#enqueue(backend, request, new Caller(this.#context, true)).promise;
     hold.start();
     return hold;
   }
@@ -297,7 +297,7 @@ export class LockEngine implements LockTelemetrySource {
 
   async #close(timeout: number): Promise<void> {
     this.announceShutdown();
-    if (timeout > 0) await GracePeriod.idle([this.beginShutdown(timeout)]);
+    if (timeout > 0) await GracePeriod.idle([this.beginShutdown(timeout)]).finished;
     this.#gracePeriod?.end();
     this.#isClosed = true;
     this.claims.close();
@@ -312,11 +312,10 @@ export class LockEngine implements LockTelemetrySource {
   }
 
   /** Acquires all keys of a call or none, under one deadline. */
-  async #acquireAll(call: LockCall): Promise<HoldSet> {
+  async #acquireAll(call: LockCall, caller: Caller): Promise<HoldSet> {
     const { backend, options } = call;
     // Every process takes keys in the same order, which rules out circular waits.
     const keys = call.keys.length === 1 ? call.keys : [...new Set(call.keys)].sort();
-    const caller = new Caller(this.#context);
     const holds = new HoldSet(this.#context, backend, keys, caller);
     if (!options.enabled) return holds;
 
@@ -415,7 +414,7 @@ export class LockEngine implements LockTelemetrySource {
 
   #activities(): Activity[] {
     const waiters = this.allQueues().flatMap((queue) => queue.allWaiters);
-    return [...waiters, ...this.#allHolds(), ...this.#context.releasing, ...this.#tasks];
+    return [...this.#tasks, ...this.#allHolds(), ...waiters, ...this.#context.releasing];
   }
 
   #createQueue(backend: Backend, key: string): KeyQueue {

@@ -96,12 +96,20 @@ export class Waiter implements Queued<Waiter>, Activity {
     return this.caller;
   }
 
+  get description(): string {
+    return `a waiter for "${this.request.key}"`;
+  }
+
+  get isManual(): boolean {
+    return this.caller.isManual;
+  }
+
   get isEndless(): boolean {
     return this.request.endless === true;
   }
 
-  get isBehindEndless(): boolean {
-    return this.#queue?.holds.some(({ isEndless }) => isEndless) ?? false;
+  get holds(): readonly Hold[] {
+    return this.#queue?.holds ?? [];
   }
 
   /** Whether `wait` is 0: there is no timeout, and the store's first reply decides. */

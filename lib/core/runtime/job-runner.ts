@@ -58,7 +58,7 @@ export class JobRunner {
     const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
-    return engine.runTask(async () => {
+    return engine.runTask(describe(job), async () => {
       const skip: Skip | undefined = isStopping ? { reason: 'shutdown' } : await this.#claim(backend, job, tick);
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
@@ -85,7 +85,7 @@ export class JobRunner {
       engine.events.emit('jobStarted', about);
       return body();
     };
-    if (job.withoutOverlapping === undefined) return engine.runTask(start);
+    if (job.withoutOverlapping === undefined) return engine.runTask(describe(job), start);
     const onContended = ({ holder }: ContendedInfo): void =>
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
     // The other instances have skipped a claimed tick, so giving up would lose it.
@@ -109,6 +109,10 @@ export class JobRunner {
     // After the deadline, the key may have been free because an earlier claim had expired.
     return isOverdue() ? { reason: 'late' } : undefined;
   }
+}
+
+function describe({ key }: JobSettings): string {
+  return `the job "${key}"`;
 }
 
 function deadlineOf({ time, window }: Tick, { maxDelay }: { readonly maxDelay: number }): number {

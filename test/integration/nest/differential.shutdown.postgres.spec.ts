@@ -69,8 +69,7 @@ async function start(decorators: MethodDecorator[], shutdownTimeout = 30_000) {
     }
 
     /** Nest waits for no handler, so the application allows time for those that have started. */
-    async beforeApplicationShutdown(): Promise<void> {
-      closing.open();
+    async onModuleDestroy(): Promise<void> {
       if (decorators.length === 0) await until(() => running.size === 0);
     }
 
@@ -112,11 +111,11 @@ async function start(decorators: MethodDecorator[], shutdownTimeout = 30_000) {
   const edits = (): Edit[] => Array.from({ length: COUNT }, () => ({ document, id: (sent += 1) }));
   const allAccepted = () => until(() => accepted === sent);
   return {
-    app,
     log,
     work,
     document,
     allAccepted,
+    close: () => Promise.all([app.close(), nextTurn().then(() => closing.open())]),
     shutdownBegun: () => closing.pass().then(nextTurn),
     send: () => Promise.all(edits().map((edit) => lastValueFrom(client.send<number>('message', edit)))),
     emit: async () => {
@@ -137,19 +136,19 @@ describe.each<[string, () => MethodDecorator[]]>([
   ['with @Idempotent() below a lock', () => [lock(), idempotent()]],
 ])('a shutdown %s', (_name, decorators) => {
   it('writes the events that arrived before it, and those that arrive until the transport closes', async () => {
-    const { app, log, work, emit, written } = await start(decorators());
+    const { close, log, work, emit, written } = await start(decorators());
     // The second batch arrives while the shutdown waits for the first, and outlasts it.
     work.before = ({ id }) => (id === COUNT ? emit() : elapse(id > COUNT ? WORK_MS : 0));
     await emit();
-    await app.close();
+    await close();
     expect({ written: await written(), errors: log.errors }).toEqual({ written: 2 * COUNT, errors: [] });
   });
 
   it('replies to the messages that arrived before it', async () => {
-    const { app, send, allAccepted } = await start(decorators());
+    const { close, send, allAccepted } = await start(decorators());
     const replies = send();
     await allAccepted();
-    await Promise.all([app.close(), expect(replies).resolves.toHaveLength(COUNT)]);
+    await Promise.all([close(), expect(replies).resolves.toHaveLength(COUNT)]);
   });
 });
 
@@ -165,18 +164,18 @@ describe('a shutdown while another process holds the key', () => {
   }
 
   it('writes the events once the key is free', async () => {
-    const { app, document, emit, shutdownBegun, written } = await start([lock()]);
+    const { close, document, emit, shutdownBegun, written } = await start([lock()]);
     const held = await holdElsewhere(document);
     await emit();
-    await Promise.all([app.close(), shutdownBegun().then(() => held.release())]);
+    await Promise.all([close(), shutdownBegun().then(() => held.release())]);
     expect(await written()).toBe(COUNT);
   });
 
   it('logs each event that it drops after shutdownTimeout', async () => {
-    const { app, log, document, emit } = await start([lock()], 100);
+    const { close, log, document, emit } = await start([lock()], 100);
     await holdElsewhere(document);
     await emit();
-    await app.close();
+    await close();
     expect(log.errors).toEqual(Array(COUNT).fill(expect.any(LockShutdownError)));
   });
 });

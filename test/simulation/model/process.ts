@@ -27,7 +27,9 @@ export class Process {
   #closed: Promise<void> | undefined;
   shutdownAt = Infinity;
   shutdownTimeout = 0;
-  /** When the work that was running at `shutdownAt` had ended, and `close()` was called. */
+  /** When the first wait of the shutdown had ended, and an application would destroy its providers. */
+  destroyedAt = Infinity;
+  /** When the second wait had ended, and `close()` was called. */
   closingAt = Infinity;
   /** The error of the wall clock, in ms. */
   clockOffset = 0;
@@ -88,11 +90,13 @@ export class Process {
     return this.shutDown(0);
   }
 
-  /** Goes through the first and the last wait of a Nest application. There are no servers to close in between. */
+  /** Goes through the three waits of a Nest application. There are no hooks to run in between. */
   async #shutDown(timeout: number): Promise<void> {
     this.shutdownAt = this.host.now();
     this.shutdownTimeout = timeout;
-    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('open');
+    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('intact').finished;
+    this.destroyedAt = this.host.now();
+    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('destroyed').finished;
     this.closingAt = this.host.now();
     await this.#engine.close(timeout);
   }

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
+import type { ApplicationState } from '../../../lib/core/engine/grace-period.js';
 import type { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { Campaign } from '../../../lib/core/runtime/campaign.js';
@@ -153,11 +154,13 @@ describe('during the grace period', () => {
 });
 
 describe('finishCalls()', () => {
+  const finishCalls = (state: ApplicationState) => outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls(state).finished);
+
   it('waits for the holds and tasks that are running, but not for later ones', async () => {
     void locks.withLock('early', () => elapse(190));
-    void engine.runTask(() => elapse(290));
+    void engine.runTask('a task', () => elapse(290));
     await elapse(0);
-    const finished = outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'));
+    const finished = finishCalls('intact');
     await elapse(100);
     const late = await locks.acquire('late');
     expect(await finished).toEqual({ at: 300 });
@@ -172,26 +175,55 @@ describe('finishCalls()', () => {
       await stream.reached;
       const waiting = locks.withLock(keys, () => 'ran');
       await elapse(0);
-      expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'))).toEqual({ at: 0 });
+      expect(await finishCalls('intact')).toEqual({ at: 0 });
       void elapse(90).then(() => stream.open());
-      expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('closed'))).toEqual({ at: 100 });
+      expect(await finishCalls('destroyed')).toEqual({ at: 100 });
       await expect(waiting).resolves.toBe('ran');
     },
   );
 
-  it.each(['open', 'closed'] as const)('waits for no endless stream or candidate with %s servers', async (servers) => {
-    const stream = () => outcomeOf(runtime.withLock('k', {}, abortOf, { endless: true }));
-    void Promise.all([stream(), stream()]);
-    await other.acquire('leader');
-    void outcomeOf(new Campaign(runtime, 'leader', undefined, 'test').run(jest.fn()));
-    await elapse(0);
-    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls(servers))).toEqual({ at: 0 });
+  it.each(['intact', 'destroyed'] as const)(
+    'waits for no endless stream or candidate in an application that is %s',
+    async (state) => {
+      const stream = () => outcomeOf(runtime.withLock('k', {}, abortOf, { endless: true }));
+      void Promise.all([stream(), stream()]);
+      await other.acquire('leader');
+      void outcomeOf(new Campaign(runtime, 'leader', undefined, 'test').run(jest.fn()));
+      await elapse(0);
+      expect(await finishCalls(state)).toEqual({ at: 0 });
+    },
+  );
+
+  it.each<[string, () => Promise<Lock>]>([
+    ['acquire()', () => locks.acquire('k')],
+    ['tryAcquire()', async () => (await locks.tryAcquire('k'))!],
+    ['resume()', async () => locks.resume(await (await locks.acquire('k')).detach())],
+  ])(
+    'waits for a lock from %s, and for the calls behind it, only once the application is destroyed',
+    async (_, take) => {
+      const lock = await take();
+      const waiting = [
+        locks.withLock('k', () => elapse(50, 'ran')),
+        locks.withLock(['a', 'k'], () => elapse(50, 'ran')),
+      ];
+      await elapse(0);
+      expect(await finishCalls('intact')).toEqual({ at: 0 });
+      void elapse(90).then(() => lock.release());
+      expect(await finishCalls('destroyed')).toEqual({ at: 200 });
+      expect(await Promise.all(waiting)).toEqual(['ran', 'ran']);
+    },
+  );
+
+  it('does not wait for a pending acquire() while the application is intact', async () => {
+    await other.acquire('k');
+    void outcomeOf(locks.acquire('k'));
+    expect(await finishCalls('intact')).toEqual({ at: 0 });
   });
 
   it('follows acquire() from its wait until the store has confirmed its release', async () => {
     const held = await other.acquire('k');
     const call = locks.acquire('k').then((lock) => elapse(100).then(() => lock.release()));
-    const finished = outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'));
+    const finished = finishCalls('destroyed');
     await elapse(90);
     await held.release();
     await elapse(10);
@@ -204,7 +236,7 @@ describe('finishCalls()', () => {
 
   it('waits for at most the timeout, and revokes nothing', async () => {
     const lock = await locks.acquire('k');
-    expect(await outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls('open'))).toEqual({ at: TIMEOUT });
+    expect(await finishCalls('destroyed')).toEqual({ at: TIMEOUT });
     expect(lock.held).toBe(true);
   });
 });

@@ -74,6 +74,7 @@ export class Driver {
       process,
       keys: plan.method === 'withLock' ? [...new Set(plan.keys)] : plan.keys.slice(0, 1),
       options,
+      isManual: plan.method !== 'withLock',
       handlesContention: plan.method === 'withLock' ? options.onContended !== 'throw' : plan.method === 'tryAcquire',
       signal: abortSignal(process, options.abortAfter),
       ancestors,

@@ -25,6 +25,8 @@ export interface Call {
   /** Without duplicates. */
   readonly keys: readonly string[];
   readonly options: CallOptions;
+  /** Whether the caller releases the lock itself. */
+  readonly isManual: boolean;
   /** Whether the call has a result for a taken key, instead of an error. */
   readonly handlesContention: boolean;
   readonly signal: AbortSignal | undefined;

@@ -43,6 +43,14 @@ export const SHUTDOWN_INVARIANTS: Record<string, Invariant<Records>> = {
     }
   },
 
+  *'a shutdown waits for the calls that are running at its start before it destroys the providers'({ holders }) {
+    for (const { call, startedAt } of holders) {
+      const { shutdownAt, destroyedAt } = call.process;
+      if (call.isManual || startedAt >= shutdownAt) continue;
+      if (destroyedAt < busyUntil(call)) yield `${call.name} was left at ${destroyedAt}`;
+    }
+  },
+
   *'a shutdown waits for the calls that were queued or running at its start'({ calls }) {
     for (const call of calls) {
       const { shutdownAt, closingAt } = call.process;
@@ -50,9 +58,11 @@ export const SHUTDOWN_INVARIANTS: Record<string, Invariant<Records>> = {
     }
   },
 
-  *'running work delays the close by at most the timeout'({ world }) {
-    for (const { host, shutdownAt, shutdownTimeout, closingAt } of world.processes) {
-      if (closingAt > shutdownAt + shutdownTimeout + POLL_INTERVAL_MS) yield `${host.name} closed at ${closingAt}`;
+  *'running work delays each step of a shutdown by at most the timeout'({ world }) {
+    for (const { host, shutdownAt, shutdownTimeout, destroyedAt, closingAt } of world.processes) {
+      const limit = shutdownTimeout + POLL_INTERVAL_MS;
+      if (destroyedAt > shutdownAt + limit) yield `${host.name} was destroyed at ${destroyedAt}`;
+      if (closingAt > destroyedAt + limit) yield `${host.name} closed at ${closingAt}`;
     }
   },
 
@@ -68,8 +78,12 @@ export const SHUTDOWN_INVARIANTS: Record<string, Invariant<Records>> = {
 const timeoutOf = ({ shutdownAt, shutdownTimeout }: Process, since: number): number =>
   Math.max(since, shutdownAt) + shutdownTimeout;
 
-/** Returns when a process closes even if it is still busy. */
-const closingDeadline = ({ closingAt, shutdownTimeout }: Process): number => closingAt + shutdownTimeout;
+/** Returns when a process closes even if it is still busy. Its waits together take at most twice the timeout. */
+function closingDeadline({ shutdownAt, destroyedAt, closingAt, shutdownTimeout: timeout }: Process): number {
+  if (closingAt === Infinity) return Infinity;
+  const waited = Math.min(destroyedAt - shutdownAt, timeout) + Math.min(closingAt - destroyedAt, timeout);
+  return closingAt + Math.min(timeout, 2 * timeout - waited);
+}
 
 /** Returns the first time from `closingAt` at which a process has no wait and no hold with time left. */
 function firstIdleTime({ calls }: Records, process: Process): number {
