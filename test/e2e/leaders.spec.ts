@@ -64,10 +64,9 @@ describe('@LeaderElection', () => {
     expect(b.get(Feed).terms).toEqual([]);
     expect((await b.get(LockService).inspect('feed'))?.holder).toBe('a');
     const start = performance.now();
-    const closed = a.close();
+    await a.close();
     await until(() => b.get(Feed).terms.length === 1);
     expect(performance.now() - start).toBeLessThan(10);
-    await closed;
     expect(a.get(Feed).ended).toBe(1);
     expect(b.get(Feed).terms[0]!.fencingToken).toBeGreaterThan(a.get(Feed).terms[0]!.fencingToken);
   });
@@ -361,10 +360,9 @@ describe('campaign()', () => {
       .campaign('x', {}, () => 'never')
       .catch((error: unknown) => String(error));
     const start = performance.now();
-    const closed = Promise.all([b.close(), a.close()]);
+    await Promise.all([b.close(), a.close()]);
+    expect(performance.now() - start).toBeLessThan(10);
     expect(await leading).toBe(true);
     expect(await waiting).toMatch(/shutting down/);
-    expect(performance.now() - start).toBeLessThan(10);
-    await closed;
   });
 });

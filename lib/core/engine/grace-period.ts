@@ -1,4 +1,4 @@
-import { sleep } from '../../utils/clock.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import { systemClock, type Timer } from '../contract/index.js';
 
 /** Activities are polled, so that calls pay nothing for the shutdown before it begins. */
@@ -43,6 +43,7 @@ export class GracePeriod {
   readonly #firstSeen = new WeakMap<Activity, number>();
   readonly #interrupted = new WeakSet<Activity>();
   readonly #refused = new Set<object>();
+  readonly #pollSignal = new WakeSignal({ keepAlive: true });
   /** How long {@link finishCalls} has waited so far, in ms. */
   #waited = 0;
   #timer: Timer | undefined;
@@ -66,7 +67,7 @@ export class GracePeriod {
     const start = systemClock.now();
     const pending = (): Activity[] =>
       periods.flatMap((period) => (systemClock.now() - start < period.#maxWait ? period.#withTime() : []));
-    return waitFor(pending, () => {
+    return waitFor(pending, new WakeSignal({ keepAlive: true }), () => {
       // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
       for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
     });
@@ -88,12 +89,17 @@ export class GracePeriod {
       const blocked = callsOf(activities.filter(({ holds }) => isIntact && holds?.some(endsLater)));
       return activities.filter(({ call }) => accepted.has(call) && !blocked.has(call));
     };
-    return waitFor(pending, () => {
+    return waitFor(pending, this.#pollSignal, () => {
       // Not `+=`, which would count the time of overlapping shutdowns twice.
       this.#waited = waited + Math.min(systemClock.now() - start, maxWait);
       // A call that is no longer awaited must not start while the application closes its connections.
       if (this.timeout > 0) this.#interruptOverdue();
     });
+  }
+
+  /** Lets {@link finishCalls} notice at once that a call has ended. */
+  pollNow(): void {
+    this.#pollSignal.notify();
   }
 
   /** Must be called before the remaining waiters are refused. */
@@ -136,9 +142,9 @@ export class GracePeriod {
   }
 }
 
-function waitFor(pending: () => Activity[], onFinished: () => void): ShutdownWait {
+function waitFor(pending: () => Activity[], pollSignal: WakeSignal, onFinished: () => void): ShutdownWait {
   const poll = async (): Promise<void> => {
-    while (pending().length > 0) await sleep(systemClock, POLL_INTERVAL_MS);
+    while (pending().length > 0) await pollSignal.sleep(POLL_INTERVAL_MS);
     onFinished();
   };
   return { finished: poll(), pending };

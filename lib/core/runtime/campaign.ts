@@ -55,6 +55,8 @@ export class Campaign {
       });
     } finally {
       for (const unsubscribe of subscriptions) unsubscribe?.();
+      // Every shutdown ends the term. If it needed a timer to notice that, it would hang under a test's fake timers.
+      engine.gracePeriod?.pollNow();
     }
   }
 
