@@ -308,6 +308,20 @@ describe('@OnOneInstance with @Cron', () => {
     expect(runs).toEqual(['a', 'finished']);
   });
 
+  it('leaves a tick to the others if its claim is unconfirmed when the shutdown stops waiting', async () => {
+    const slowToClose = { provide: 'database', useValue: { onModuleDestroy: () => elapse(20_000) } };
+    const recoveringAt = (time: number) =>
+      storeWith({
+        acquire: (request) =>
+          Date.now() < time ? Promise.reject(new Error('timeout')) : locks.options.store.acquire(request),
+      });
+    const a = await instance('a', [Report, slowToClose], { store: recoveringAt(FIRST_TICK + 7_000) });
+    await instance('b', [Report], { store: recoveringAt(FIRST_TICK + 12_000) });
+    await advanceTo(FIRST_TICK + 1);
+    await a.close();
+    expect(runs).toEqual(['b']);
+  });
+
   it('retries a claim that no instance has won', async () => {
     const connection: Partial<LockStore> = {
       async acquire() {

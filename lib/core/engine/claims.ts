@@ -16,6 +16,8 @@ interface ClaimRequest {
   readonly ttl: number;
   /** Whether it is too late to retry. */
   readonly isOverdue: () => boolean;
+  /** Aborts when a shutdown stops waiting for the claim. The job would then run after its providers are destroyed. */
+  readonly signal: AbortSignal;
 }
 
 type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
@@ -34,19 +36,24 @@ export class Claims {
   constructor(private readonly context: EngineContext) {}
 
   /**
-   * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if the engine closes
+   * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if a shutdown ends it
    *   first
    */
-  async claim(backend: Backend, { key, template, ttl, isOverdue }: ClaimRequest): Promise<ClaimResult> {
+  async claim(
+    backend: Backend,
+    { key, template, ttl, isOverdue, signal: interrupted }: ClaimRequest,
+  ): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
     const owner = ownerToken();
     const { signal } = new AbortController();
     const request = { key, owner, label, ttl, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
 
-    for (let failures = 0; !this.#closed; failures += 1) {
+    for (let failures = 0; !this.#closed && !interrupted.aborted; failures += 1) {
       try {
-        return await this.#attempt(backend, request);
+        const result = await this.#attempt(backend, request);
+        if (result.won && interrupted.aborted) break;
+        return result;
       } catch (cause) {
         if (cause instanceof LockShutdownError) throw cause;
         const retryable = isRetryable(cause);
@@ -62,6 +69,8 @@ export class Claims {
       }
       await sleep(clock, backoff(failures, RETRY_BACKOFF));
     }
+    // An instance that is still retrying can then win the claim.
+    if (!this.#closed) cleaner.abandon(backend, key, owner, ttl);
     throw new LockShutdownError(key);
   }
 

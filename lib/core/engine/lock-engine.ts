@@ -177,12 +177,17 @@ export class LockEngine implements LockTelemetrySource {
     return result;
   }
 
-  /** Runs work that holds no lock, but that the shutdown waits for as it does for a holder. */
-  async runTask<T>(description: string, work: () => Promise<T>): Promise<T> {
-    const task: Activity = { call: {}, description };
+  /**
+   * Runs work that holds no lock, but that the shutdown waits for as it does for a holder.
+   *
+   * @param work receives a signal that aborts when the shutdown stops waiting for it
+   */
+  async runTask<T>(description: string, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const controller = new AbortController();
+    const task: Activity = { call: {}, description, interrupt: () => controller.abort() };
     this.#tasks.add(task);
     try {
-      return await this.#currentTask.run(task, work);
+      return await this.#currentTask.run(task, () => work(controller.signal));
     } finally {
       this.#tasks.delete(task);
     }

@@ -58,8 +58,10 @@ export class JobRunner {
     const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
-    return engine.runTask(describe(job), async () => {
-      const skip: Skip | undefined = isStopping ? { reason: 'shutdown' } : await this.#claim(backend, job, tick);
+    return engine.runTask(describe(job), async (signal) => {
+      const skip: Skip | undefined = isStopping
+        ? { reason: 'shutdown' }
+        : await this.#claim(backend, job, tick, signal);
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
@@ -94,7 +96,7 @@ export class JobRunner {
   }
 
   /** Returns the reason to skip the tick, if there is one. */
-  async #claim(backend: Backend, job: JobSettings, tick: Tick): Promise<Skip | undefined> {
+  async #claim(backend: Backend, job: JobSettings, tick: Tick, signal: AbortSignal): Promise<Skip | undefined> {
     if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
     const { maxClockSkew } = job.onOneInstance;
     const deadline = deadlineOf(tick, job.onOneInstance);
@@ -104,7 +106,13 @@ export class JobRunner {
     // The claim lasts until the deadline has passed on the slowest clock.
     const ttl = Math.ceil(deadline - Math.min(tick.time, this.wallClock()) + maxClockSkew);
     const key = claimKey(job.key, tick);
-    const claim = await this.runtime.engine.claims.claim(backend, { key, template: job.template, ttl, isOverdue });
+    const claim = await this.runtime.engine.claims.claim(backend, {
+      key,
+      template: job.template,
+      ttl,
+      isOverdue,
+      signal,
+    });
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
     return isOverdue() ? { reason: 'late' } : undefined;
