@@ -2,6 +2,7 @@
  * Everything that the package knows about SQL libraries: one function for each. The libraries are not dependencies, so
  * their objects are recognized and typed by shape.
  */
+import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { LockOptionsError } from '../core/errors/index.js';
 import { hasMethod, isObject, methodsMissing } from '../core/options/index.js';
@@ -350,17 +351,23 @@ interface Prisma {
 function prisma(db: unknown): Client | undefined {
   if (!has<Prisma>(db, '$queryRawUnsafe', '$executeRawUnsafe')) return undefined;
   if (db._activeProvider === undefined) throw unknownVersion('Prisma');
+  const isTransaction = !hasMethod(db, '$connect');
+  const run = async (method: '$queryRawUnsafe' | '$executeRawUnsafe', { sql, values }: Statement) => {
+    // Prisma batches the statements that a transaction sends in one tick, and drops those after one that fails.
+    if (isTransaction) await setImmediate();
+    return db[method](sql, ...values);
+  };
   return {
     name: 'a Prisma client',
     database: db._activeProvider,
     schema: db._engineConfig?.adapter?.options?.schema,
     placeholders: 'native',
-    query: ({ sql, values }) => db.$queryRawUnsafe(sql, ...values),
-    execute: ({ sql, values }) => db.$executeRawUnsafe(sql, ...values),
+    query: (statement) => run('$queryRawUnsafe', statement),
+    execute: (statement) => run('$executeRawUnsafe', statement),
     transaction: () =>
-      hasMethod(db, '$connect')
-        ? notATransaction(callbackOf('tx', 'prisma.$transaction'))
-        : { connection: db, origin: db._engineConfig ?? db, isKnownOpen: true },
+      isTransaction
+        ? { connection: db, origin: db._engineConfig ?? db, isKnownOpen: true }
+        : notATransaction(callbackOf('tx', 'prisma.$transaction')),
     connections: (instead) =>
       hidesSettings(
         db._activeProvider === 'postgresql'
@@ -597,8 +604,11 @@ function mikroOrm(db: unknown): Client | undefined {
   const connection = em.getConnection('write');
   const [protocol] = (connection.getDefaultClientUrl?.() ?? em.getPlatform().getDefaultClientUrl?.())?.split(':') ?? [];
   const database = protocol === '' ? 'sqlite' : protocol;
+  /** Set by `transaction()`. Once that transaction has ended, the lookup below would return the pool. */
+  let bound: Client | undefined;
   // Looked up for each statement, because the application's EntityManager follows the transaction of the async context.
   const current = async (): Promise<Client> => {
+    if (bound) return bound;
     await connection.ensureConnection();
     return recognize(
       em.getTransactionContext() ?? em.getKnex?.('write') ?? em.getKysely?.({ type: 'write' }),
@@ -611,9 +621,10 @@ function mikroOrm(db: unknown): Client | undefined {
     placeholders: em.getKnex ? '?' : 'native',
     query: async (statement) => (await current()).query(statement),
     execute: async (statement) => (await current()).execute(statement),
-    transaction: () =>
-      recognize(em.getTransactionContext())?.transaction() ??
-      ` that is not in a transaction. Pass ${callbackOf('em', 'em.transactional')}`,
+    transaction() {
+      bound = recognize(em.getTransactionContext());
+      return bound?.transaction() ?? ` that is not in a transaction. Pass ${callbackOf('em', 'em.transactional')}`;
+    },
     connections: (instead) =>
       knex(em.getKnex?.('write'))?.connections?.(instead) ?? mikroOrm7Connections(em, database, instead),
   };

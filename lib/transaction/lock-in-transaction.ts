@@ -79,15 +79,26 @@ export function lockInSession(
   return lock.afterOthers(() => acquire(lock, dialect));
 }
 
+/**
+ * The numbers of the calls that are running. Calls through different wrappers of one connection can overlap, so each
+ * needs a name of its own. Names are reused, since each adds entries to the server's statement statistics.
+ */
+const running = new Set<number>();
+
 async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
   const { key, settings } = lock;
+  let number = 0;
+  while (running.has(number)) number += 1;
+  running.add(number);
   try {
-    return await dialect.acquire(lock);
+    return await dialect.acquire(lock, `call_${number}`);
   } catch (error) {
     if (isForCaller(error)) throw error;
     // A transaction that ends during the call, as by Prisma's timeout, is not a mistake of the caller.
     if (!lock.hasReply && saysTransactionEnded(error)) throw ended(settings.callSite, error);
     throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
+  } finally {
+    running.delete(number);
   }
 }
 

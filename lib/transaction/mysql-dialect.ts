@@ -16,62 +16,51 @@ const NOT_PREPARED = 1295;
 const NO_SAVEPOINT = 1305;
 const STATEMENT_TIMEOUT = 1969;
 
+// Avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name.
+const SAVEPOINT_PREFIX = 'nestjs_distributed_lock_7c41e09ab25d_';
+
 const ROLLED_BACK_ADVICE =
   'The whole transaction has been rolled back, and further statements would be committed immediately: retry the transaction from the start';
 
 // MariaDB treats this value as unlimited. MySQL allows more, but three years is enough.
 const MAX_WAIT_SECONDS = 100_000_000;
 
-// The suffix avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name. One name is
-// enough, since calls on a connection are serialized.
-const SET_SAVEPOINT = 'SAVEPOINT nestjs_distributed_lock_7c41e09ab25d';
-const RELEASE_SAVEPOINT = `RELEASE ${SET_SAVEPOINT}`;
-
 /**
- * Locks a row. A statement that fails undoes only itself, so the savepoint serves just to detect a missing transaction.
+ * Locks a row. A statement that fails undoes only itself, so savepoints serve just to detect a missing transaction:
+ * outside one, SAVEPOINT has no effect and its release fails. No other check works on both MySQL and MariaDB without
+ * privileges.
+ *
+ * The application can roll back at any point of a call, as when another branch of a `Promise.all()` fails. The next
+ * statement then runs outside a transaction, and those after it in the transaction of the connection's next user. If
+ * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So both
+ * savepoints are set together at the start, and one is released directly before the row is locked.
  */
 export const mysqlDialect: LockingDialect = {
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 
-  async acquire(lock: TransactionLock): Promise<bigint | undefined> {
-    await requireTransaction(lock);
-    // Its release detects a transaction that has ended in the meantime.
-    await lock.execute(SET_SAVEPOINT);
+  async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
+    const [outer, inner] = [`SAVEPOINT ${SAVEPOINT_PREFIX}${name}`, `SAVEPOINT ${SAVEPOINT_PREFIX}${name}_inner`];
     try {
+      await together([lock.execute(outer), lock.execute(inner)]);
       const session = await readSession(lock);
+      await lock.execute(`RELEASE ${inner}`);
       await runBounded(lock, session, lockRowStatement(lock));
       // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
       await lock.checkTables(session.database);
       const token = lock.settings.fencing ? await nextToken(lock) : undefined;
-      await lock.execute(RELEASE_SAVEPOINT);
+      await lock.execute(`RELEASE ${outer}`);
       return token;
     } catch (error) {
-      const state = await releaseAfterFailure(lock);
-      throw (state && explain(error, lock, state)) ?? error;
+      throw explain(error, lock, await releaseAfterFailure(lock, outer)) ?? error;
     }
   },
 };
 
-/**
- * Outside a transaction, SAVEPOINT has no effect and its release fails. This is the only check for an open transaction
- * that works on both MySQL and MariaDB without privileges.
- */
-async function requireTransaction(lock: TransactionLock): Promise<void> {
-  const { callSite } = lock.settings;
-  try {
-    await lock.execute(SET_SAVEPOINT);
-    await lock.execute(RELEASE_SAVEPOINT);
-  } catch (error) {
-    const { errno } = serverError(error);
-    if (errno === NO_SAVEPOINT) throw notInTransaction(callSite, lock.key, 'START TRANSACTION', error);
-    if (errno !== NOT_PREPARED) throw error;
-    throw optionError(
-      callSite,
-      "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
-      error,
-    );
-  }
+/** Awaits statements that were sent without a gap, and rejects with the first error once all have settled. */
+async function together<T extends readonly unknown[] | []>(replies: T) {
+  await Promise.allSettled(replies);
+  return Promise.all(replies);
 }
 
 /**
@@ -81,21 +70,20 @@ async function requireTransaction(lock: TransactionLock): Promise<void> {
 async function nextToken(lock: TransactionLock): Promise<bigint> {
   const table = `\`${lock.settings.tables.fence}\``;
   const id = `X'${randomBytes(16).toString('hex')}'`;
-  await lock.execute(
-    `REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`,
-  );
-  // Not LAST_INSERT_ID(), which a concurrent INSERT of the application changes. A locking read starts no snapshot.
-  const { token } = await lock.one(`SELECT CAST(fence AS CHAR) AS token FROM ${table} WHERE id = ${id} FOR UPDATE`);
-  const issued = readBigint(token, 'token');
-  await lock.execute(`DELETE FROM ${table} WHERE id = ${id}`);
-  return issued;
+  const [, { token }] = await together([
+    lock.execute(`REPLACE INTO ${table} (id, fence) VALUES (${id}, ${TOKEN_ROWS.floor}), (${id}, ${TOKEN_ROWS.next})`),
+    // Not LAST_INSERT_ID(), which a concurrent INSERT of the application changes. A locking read starts no snapshot.
+    lock.one(`SELECT CAST(fence AS CHAR) AS token FROM ${table} WHERE id = ${id} FOR UPDATE`),
+    lock.execute(`DELETE FROM ${table} WHERE id = ${id}`),
+  ]);
+  return readBigint(token, 'token');
 }
 
 /** Releases the savepoint of a call that has failed. Returns the state of the transaction, if that reveals it. */
-async function releaseAfterFailure(lock: TransactionLock): Promise<TransactionState | undefined> {
+async function releaseAfterFailure(lock: TransactionLock, savepoint: string): Promise<TransactionState | undefined> {
   if (lock.hasTimedOut) return undefined;
   try {
-    await lock.execute(RELEASE_SAVEPOINT);
+    await lock.execute(`RELEASE ${savepoint}`);
     return 'usable';
   } catch (error) {
     // Sequelize ends its transaction after a deadlock, and refuses further statements.
@@ -104,10 +92,20 @@ async function releaseAfterFailure(lock: TransactionLock): Promise<TransactionSt
 }
 
 /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
-function explain(error: unknown, lock: TransactionLock, state: TransactionState): LockError | undefined {
-  const { key } = lock;
+function explain(error: unknown, lock: TransactionLock, state: TransactionState | undefined): LockError | undefined {
+  const { key, settings } = lock;
+  const { errno } = serverError(error);
+  if (errno === NO_SAVEPOINT) return notInTransaction(settings.callSite, key, 'START TRANSACTION', error);
+  if (errno === NOT_PREPARED) {
+    return optionError(
+      settings.callSite,
+      "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
+      error,
+    );
+  }
+  if (state === undefined) return undefined;
   const rolledBack = state === 'rolled-back';
-  switch (serverError(error).errno) {
+  switch (errno) {
     case DEADLOCK:
       return deadlock(key, state, ROLLED_BACK_ADVICE, error);
     case LOCK_WAIT_TIMEOUT:
@@ -179,13 +177,12 @@ async function runBounded(lock: TransactionLock, session: MysqlSession, text: st
     return;
   }
   const bound = wholeSeconds(wait);
-  await lock.execute(`SET SESSION innodb_lock_wait_timeout = ${bound}`);
-  try {
-    await lock.execute(text, bound * 1_000);
-  } finally {
-    // If this fails, the session and its settings are gone, and the statement's own error is more informative.
-    await lock.execute(`SET SESSION innodb_lock_wait_timeout = ${session.lockWaitTimeout}`).catch(() => undefined);
-  }
+  // Together, because an ORM would refuse to restore the timeout after a rollback during the wait.
+  await together([
+    lock.execute(`SET SESSION innodb_lock_wait_timeout = ${bound}`),
+    lock.execute(text, bound * 1_000),
+    lock.execute(`SET SESSION innodb_lock_wait_timeout = ${session.lockWaitTimeout}`, bound * 1_000),
+  ]);
 }
 
 /**

@@ -27,10 +27,10 @@ export const postgresDialect: LockingDialect = {
   // A read-only transaction.
   permanent: ['25006'],
 
-  async acquire(lock: TransactionLock): Promise<bigint | undefined> {
+  async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     try {
       await lock.checkTables();
-      const outcome = await withSetting((setting) => runBlock(lock, setting));
+      const outcome = await runBlock(lock, `nestjs_distributed_lock.${name}`);
       const code = readText(outcome['code'], 'code');
       if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
       const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
@@ -47,24 +47,6 @@ export const postgresDialect: LockingDialect = {
     }
   },
 };
-
-/** The numbers of the settings that are in use. */
-const settingsInUse = new Set<number>();
-
-/**
- * Gives a call a custom setting of its own, because calls through different wrappers of one connection can overlap.
- * The names are reused, since each one stays in the session's memory and in `pg_stat_statements`.
- */
-async function withSetting<T>(work: (setting: string) => Promise<T>): Promise<T> {
-  let number = 0;
-  while (settingsInUse.has(number)) number += 1;
-  settingsInUse.add(number);
-  try {
-    return await work(`nestjs_distributed_lock.call_${number}`);
-  } finally {
-    settingsInUse.delete(number);
-  }
-}
 
 /**
  * Runs the block, and returns its outcome. A block has neither parameters nor a result, so both pass through a

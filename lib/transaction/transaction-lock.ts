@@ -20,10 +20,11 @@ export interface LockingDialect {
   /**
    * Acquires the lock, and verifies that a transaction was open throughout.
    *
+   * @param name an SQL identifier that no other running call has, for its state in the session
    * @returns the fencing token, if the settings ask for one
    * @throws the caller's error, or the server's if the dialect has no explanation for it
    */
-  acquire(lock: TransactionLock): Promise<bigint | undefined>;
+  acquire(lock: TransactionLock, name: string): Promise<bigint | undefined>;
 }
 
 /** The calls on one connection, which are numbered in their order of arrival. */
@@ -85,7 +86,7 @@ export class TransactionLock {
   }
 
   /**
-   * Runs `work` after the earlier calls on the connection. They would share a savepoint and the session's settings, and
+   * Runs `work` after the earlier calls on the connection. They would release each other's savepoints, and
    * pg deprecates a query on a busy client.
    *
    * A failure other than contention also fails the queued calls. The transaction has ended or is about to, and they

@@ -12,7 +12,7 @@ import {
 } from '../../../lib/transaction/index.js';
 import { LIBRARIES, type Address, type Opened } from '../../support/orms/libraries.mjs';
 import { excludes, openStores } from '../pools/excludes.js';
-import { concurrentTransactions } from './transactions.js';
+import { abandonedCalls, concurrentTransactions } from './transactions.js';
 
 /** One database, and the stores for it. */
 export interface Database {
@@ -174,6 +174,12 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
       });
     } else {
       concurrentTransactions(dialect, () => library, table);
+      abandonedCalls(
+        dialect,
+        name,
+        () => library,
+        () => open({ ...address(), connections: 1 }),
+      );
     }
   });
 

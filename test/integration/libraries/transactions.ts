@@ -9,7 +9,10 @@ import {
   type SqlClient,
 } from '../../../lib/transaction/index.js';
 import type { Opened } from '../../support/orms/libraries.mjs';
-import { until } from '../../support/time.js';
+import { Gate, until } from '../../support/time.js';
+
+const selectLockTimeout = (dialect: 'postgres' | 'mysql'): string =>
+  `SELECT ${dialect === 'postgres' ? "current_setting('lock_timeout')" : 'CONCAT(@@innodb_lock_wait_timeout)'} AS value`;
 
 /** Defines the tests that need several transactions at a time. @param table qualifies a table name */
 export function concurrentTransactions(
@@ -120,6 +123,27 @@ export function concurrentTransactions(
       );
       const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
       expect(Number(row!['value'])).toBe(5);
+    });
+
+    it('keeps the writes that another branch sends in step with a contended call, and its settings', async () => {
+      const id = randomUUID();
+      await transaction((_, sql) => sql(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 0)`));
+      await transaction(async (holder) => {
+        await lockInTransaction(holder, id, { mode });
+        await transaction(async (tx, sql) => {
+          const before = await sql(selectLockTimeout(dialect));
+          const write = async () => {
+            for (let count = 0; count < 12; count += 1) {
+              await sql(`UPDATE ${table('counter')} SET value = value + 1 WHERE id = '${id}'`);
+            }
+          };
+          const call = lockInTransaction(tx, id, { mode, wait: 0 });
+          await Promise.all([expect(call).rejects.toMatchObject({ code: LockErrorCode.Contended }), write()]);
+          expect(await sql(selectLockTimeout(dialect))).toEqual(before);
+        });
+      });
+      const [row] = await transaction((_, sql) => sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`));
+      expect(Number(row!['value'])).toBe(12);
     });
 
     it('is held until commit or rollback', async () => {
@@ -236,5 +260,61 @@ export function concurrentTransactions(
       expect(tokens).toHaveLength(4);
       expect([...new Set(tokens)].sort((a, b) => Number(a - b))).toEqual(tokens);
     });
+  });
+}
+
+/**
+ * Defines the test of calls that are in flight when another branch causes a rollback.
+ *
+ * @param openSingle opens the library with a pool of one connection
+ */
+export function abandonedCalls(
+  dialect: 'postgres' | 'mysql',
+  name: string,
+  library: () => Opened,
+  openSingle: () => Promise<Opened>,
+): void {
+  it('leaves the next transaction on a connection alone, wherever a rollback interrupts its calls', async () => {
+    const single = await openSingle();
+    const readTimeout = () => single.transaction((_, sql) => sql(selectLockTimeout(dialect)));
+
+    async function rollBackAfter(statements: number): Promise<void> {
+      const keys = [randomUUID(), randomUUID()];
+      let calls: Promise<unknown>[] = [];
+      let isOver = false;
+      const late: string[] = [];
+      const failed = single.transaction(async (tx, sql) => {
+        calls = keys.map((key) => lockInTransaction(tx, key).then(() => isOver && late.push(key)));
+        for (const call of calls) call.catch(() => undefined);
+        for (let count = 0; count < statements; count += 1) await sql('SELECT 1 AS one');
+        throw new Error('sold out');
+      });
+      const open = new Gate();
+      const following = single.transaction(async (tx) => {
+        isOver = true;
+        await lockInTransaction(tx, randomUUID());
+        await Promise.allSettled(calls);
+        await open.pass();
+      });
+      try {
+        await Promise.all([expect(failed).rejects.toThrow('sold out'), Promise.race([open.reached, following])]);
+        await library().transaction(async (other) => {
+          for (const key of keys) await lockInTransaction(other, key, { wait: 0 });
+        });
+      } finally {
+        open.open();
+        await following;
+      }
+      expect(late).toEqual([]);
+    }
+
+    try {
+      const before = await readTimeout();
+      for (let statements = 0; statements < 18; statements += 1) await rollBackAfter(statements);
+      // Kysely drops the statements that are queued at a rollback, including the one that restores MySQL's timeout.
+      if (name !== 'Kysely' || dialect !== 'mysql') expect(await readTimeout()).toEqual(before);
+    } finally {
+      await single.close();
+    }
   });
 }

@@ -9,6 +9,8 @@ export interface Address {
   readonly database: string;
   /** PostgreSQL only. It is not in the role's `search_path`. */
   readonly schema?: string;
+  /** The size of the pool. Default: 12. */
+  readonly connections?: number;
 }
 
 export type RunSql = (text: string) => Promise<Record<string, unknown>[]>;

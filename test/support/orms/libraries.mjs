@@ -22,13 +22,15 @@ import { Sequelize as NestSequelize } from 'sequelize-typescript';
 import { DataSource } from 'typeorm';
 import { prismaClient } from './prisma-client.mjs';
 
-const CONNECTIONS = 12;
+const poolSize = ({ connections = 12 }) => connections;
+/** Adds the connection that stays outside any transaction. */
+const withSpare = (address) => ({ ...address, connections: poolSize(address) + 1 });
 
 const isQuery = (text) => /^\s*SELECT/.test(text);
 const login = ({ host, port, user, password, database }) => ({ host, port, user, password, database });
 const pgSettings = (address) => ({ ...login(address), options: `-c search_path=${address.schema}` });
-const pgPool = (address) => new pg.Pool({ ...pgSettings(address), max: CONNECTIONS });
-const mysqlPool = (address) => mysql.createPool({ ...login(address), connectionLimit: CONNECTIONS });
+const pgPool = (address) => new pg.Pool({ ...pgSettings(address), max: poolSize(address) });
+const mysqlPool = (address) => mysql.createPool({ ...login(address), connectionLimit: poolSize(address) });
 
 export function urlOf(protocol, { host, port, user, password, database }) {
   return `${protocol}://${user}:${encodeURIComponent(password)}@${host}:${port}/${database}`;
@@ -48,7 +50,7 @@ async function between(begin, sql, tx, body) {
 }
 
 async function onPg(address) {
-  const pool = pgPool(address);
+  const pool = pgPool(withSpare(address));
   const idle = await pool.connect();
   return {
     db: pool,
@@ -65,7 +67,7 @@ async function onPg(address) {
 
 /** @param api converts a pool or connection of the callback API */
 const onMysql2 = (api) => async (address) => {
-  const pool = mysqlPool(address);
+  const pool = mysqlPool(withSpare(address));
   const idle = await pool.promise().getConnection();
   return {
     db: api(pool),
@@ -105,7 +107,7 @@ const sqliteAdapter = (database) => ({
 });
 
 function postgresJs(address) {
-  return postgres({ ...login(address), max: CONNECTIONS, connection: { search_path: address.schema } });
+  return postgres({ ...login(address), max: poolSize(address), connection: { search_path: address.schema } });
 }
 
 async function adapterOnPostgresJs(address) {
@@ -140,7 +142,7 @@ async function adapterOnMysql2(address) {
 
 const onTypeorm = (type) => async (address) => {
   const { user: username, ...rest } = address;
-  const source = await new DataSource({ type, username, ...rest, poolSize: CONNECTIONS }).initialize();
+  const source = await new DataSource({ type, username, ...rest, poolSize: poolSize(address) }).initialize();
   return {
     db: source,
     storeOptions: { [type === 'better-sqlite3' ? 'database' : 'pool']: source },
@@ -170,13 +172,13 @@ const onPrisma = (provider, connect) => async (address) => {
 
 function prismaOnPg(address) {
   const { schema } = address;
-  const pool = new pg.Pool({ ...login(address), max: CONNECTIONS });
+  const pool = new pg.Pool({ ...login(address), max: poolSize(address) });
   return { adapter: new PrismaPg(pool, { schema, disposeExternalPool: true }), storeOptions: { pool, schema } };
 }
 
 const prismaOnMariadb = (useTextProtocol) => (address) => ({
   adapter: new PrismaMariaDb(
-    { ...login(address), connectionLimit: CONNECTIONS, allowPublicKeyRetrieval: true },
+    { ...login(address), connectionLimit: poolSize(address), allowPublicKeyRetrieval: true },
     { useTextProtocol },
   ),
   storeOptions: { connection: urlOf('mysql', address) },
@@ -241,7 +243,7 @@ const onKnex =
       postProcessResponse: camelCased,
       ...(client === 'better-sqlite3'
         ? { connection: { filename: address.database }, useNullAsDefault: true }
-        : { connection: login(address), searchPath: address.schema, pool: { min: 0, max: CONNECTIONS } }),
+        : { connection: login(address), searchPath: address.schema, pool: { min: 0, max: poolSize(address) } }),
     });
     return {
       db,
@@ -270,7 +272,7 @@ const onMikroOrm = (MikroORM) => async (address) => {
   const isSqlite = MikroORM === MikroOnSqlite;
   const orm = await MikroORM.init({
     dbName,
-    ...(!isSqlite && { ...rest, pool: { max: CONNECTIONS } }),
+    ...(!isSqlite && { ...rest, pool: { min: 0, max: poolSize(address) } }),
     ...(MikroORM === MikroOnMariadb && { driverOptions: { connection: { allowPublicKeyRetrieval: true } } }),
     entities: [],
     discovery: { warnWhenNoEntities: false },
@@ -293,7 +295,7 @@ const onSequelize =
       username,
       ...rest,
       ...(dialect === 'mariadb' && { dialectOptions: { allowPublicKeyRetrieval: true } }),
-      pool: { max: CONNECTIONS },
+      pool: { max: poolSize(address) },
       logging: false,
       ...options(address),
     });
@@ -318,7 +320,7 @@ export const LIBRARIES = {
     'Drizzle on postgres.js': drizzlePostgresJs,
     Knex: onKnex('pg', ({ rows }) => rows),
     Kysely: onKysely(PostgresDialect, (address) => ({
-      pool: new pg.Pool({ ...login(address), max: CONNECTIONS }),
+      pool: new pg.Pool({ ...login(address), max: poolSize(address) }),
       schema: address.schema,
     })),
     MikroORM: onMikroOrm(MikroOnPostgres),
