@@ -58,7 +58,7 @@ export const mysqlDialect: LockingDialect = {
 };
 
 /** Awaits statements that were sent without a gap, and rejects with the first error once all have settled. */
-async function together<T extends readonly unknown[] | []>(replies: T) {
+async function together<T extends readonly unknown[] | []>(replies: T): Promise<{ [K in keyof T]: Awaited<T[K]> }> {
   await Promise.allSettled(replies);
   return Promise.all(replies);
 }

@@ -16,8 +16,8 @@ interface ClaimRequest {
   readonly ttl: number;
   /** Whether it is too late to retry. */
   readonly isOverdue: () => boolean;
-  /** Aborts when a shutdown stops waiting for the claim. The job would then run after its providers are destroyed. */
-  readonly signal: AbortSignal;
+  /** Whether a shutdown has stopped waiting for the claim. The job would then run after its providers are destroyed. */
+  readonly isInterrupted: () => boolean;
 }
 
 type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
@@ -39,20 +39,17 @@ export class Claims {
    * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if a shutdown ends it
    *   first
    */
-  async claim(
-    backend: Backend,
-    { key, template, ttl, isOverdue, signal: interrupted }: ClaimRequest,
-  ): Promise<ClaimResult> {
+  async claim(backend: Backend, { key, template, ttl, isOverdue, isInterrupted }: ClaimRequest): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
     const owner = ownerToken();
     const { signal } = new AbortController();
     const request = { key, owner, label, ttl, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
 
-    for (let failures = 0; !this.#closed && !interrupted.aborted; failures += 1) {
+    for (let failures = 0; !this.#closed && !isInterrupted(); failures += 1) {
       try {
         const result = await this.#attempt(backend, request);
-        if (result.won && interrupted.aborted) break;
+        if (result.won && isInterrupted()) break;
         return result;
       } catch (cause) {
         if (cause instanceof LockShutdownError) throw cause;

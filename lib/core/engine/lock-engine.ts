@@ -180,14 +180,14 @@ export class LockEngine implements LockTelemetrySource {
   /**
    * Runs work that holds no lock, but that the shutdown waits for as it does for a holder.
    *
-   * @param work receives a signal that aborts when the shutdown stops waiting for it
+   * @param work receives a function that returns whether the shutdown has stopped waiting for it
    */
-  async runTask<T>(description: string, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const controller = new AbortController();
-    const task: Activity = { call: {}, description, interrupt: () => controller.abort() };
+  async runTask<T>(description: string, work: (isInterrupted: () => boolean) => Promise<T>): Promise<T> {
+    let isInterrupted = false;
+    const task: Activity = { call: {}, description, interrupt: () => void (isInterrupted = true) };
     this.#tasks.add(task);
     try {
-      return await this.#currentTask.run(task, () => work(controller.signal));
+      return await this.#currentTask.run(task, () => work(() => isInterrupted));
     } finally {
       this.#tasks.delete(task);
     }

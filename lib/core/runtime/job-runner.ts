@@ -58,10 +58,10 @@ export class JobRunner {
     const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
-    return engine.runTask(describe(job), async (signal) => {
+    return engine.runTask(describe(job), async (isInterrupted) => {
       const skip: Skip | undefined = isStopping
         ? { reason: 'shutdown' }
-        : await this.#claim(backend, job, tick, signal);
+        : await this.#claim(backend, job, tick, isInterrupted);
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
@@ -96,7 +96,12 @@ export class JobRunner {
   }
 
   /** Returns the reason to skip the tick, if there is one. */
-  async #claim(backend: Backend, job: JobSettings, tick: Tick, signal: AbortSignal): Promise<Skip | undefined> {
+  async #claim(
+    backend: Backend,
+    job: JobSettings,
+    tick: Tick,
+    isInterrupted: () => boolean,
+  ): Promise<Skip | undefined> {
     if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
     const { maxClockSkew } = job.onOneInstance;
     const deadline = deadlineOf(tick, job.onOneInstance);
@@ -111,7 +116,7 @@ export class JobRunner {
       template: job.template,
       ttl,
       isOverdue,
-      signal,
+      isInterrupted,
     });
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
