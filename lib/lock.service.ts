@@ -37,8 +37,8 @@ export class LockService {
    * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`.
    * {@link withLock} releases automatically.
    *
-   * Release a lock that lasts as long as the application in `onModuleDestroy()`. The shutdown waits for it before
-   * `onApplicationShutdown()`.
+   * If the lock lasts as long as the application, release it in `onModuleDestroy()`. Otherwise it delays
+   * `onApplicationShutdown()` by `shutdownTimeout`.
    *
    * @throws LockContendedError if another owner holds the key for longer than `wait`
    * @throws LockReentrancyError if that owner is the caller's own async call chain

@@ -94,7 +94,7 @@ async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<
     return await dialect.acquire(lock, `call_${number}`);
   } catch (error) {
     if (isForCaller(error)) throw error;
-    // A transaction that ends during the call, as by Prisma's timeout, is not a mistake of the caller.
+    // A transaction that ends during the call, for example at Prisma's timeout, is not a mistake of the caller.
     if (!lock.hasReply && saysTransactionEnded(error)) throw ended(settings.callSite, error);
     throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
   } finally {

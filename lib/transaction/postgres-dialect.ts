@@ -75,6 +75,7 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
     });
   }
   await lock.execute(block(settings, setting), wait);
+  // By hash, because the application's rollback to a savepoint can restore the outcome of an earlier call.
   const outcome = await lock.find(
     `SELECT code, message, token FROM jsonb_to_record(${jsonIn(setting)})
      AS outcome (hash text, code text, message text, token text) WHERE hash = '${hash}'`,

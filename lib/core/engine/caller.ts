@@ -6,6 +6,8 @@ import type { LockEventName, LockEvents } from './lock-events.js';
 export class Caller {
   /** The start of the call, from which `wait` counts. */
   readonly since: number;
+  /** Whether the caller releases the lock itself, instead of running a callback under it. */
+  readonly isManual: boolean;
   /** The time that the call spent waiting behind other holders for the keys that it has acquired so far, in ms. */
   contendedFor = 0;
   /** The most recent key for which the call had to wait. */
@@ -13,11 +15,11 @@ export class Caller {
   acquiredKeys = 0;
   readonly #asyncContext = new AsyncResource('DistributedLock');
 
-  /** @param isManual whether the caller releases the lock itself, instead of running a callback under it */
   constructor(
     private readonly context: EngineContext,
-    readonly isManual: boolean,
+    release: 'automatic' | 'manual',
   ) {
+    this.isManual = release === 'manual';
     this.since = context.clock.now();
   }
 

@@ -155,7 +155,7 @@ export class LockEngine implements LockTelemetrySource {
   async run<T>(call: BodyCall<T>, body: LockBody<T>): Promise<T> {
     let holds: HoldSet;
     try {
-      holds = await this.#acquireAll(call, new Caller(this.#context, false));
+      holds = await this.#acquireAll(call, new Caller(this.#context, 'automatic'));
     } catch (error) {
       if (call.onContended !== undefined && error instanceof LockContendedError) return call.onContended(error);
       throw error;
@@ -195,7 +195,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires the keys of a call for a caller that releases them manually. */
   async acquireHandle(call: LockCall): Promise<Lock> {
-    return this.#handleOf(await this.#acquireAll(call, new Caller(this.#context, true)));
+    return this.#handleOf(await this.#acquireAll(call, new Caller(this.#context, 'manual')));
   }
 
   /**
@@ -206,7 +206,7 @@ export class LockEngine implements LockTelemetrySource {
    */
   async resume(call: LockCall, owners: readonly string[]): Promise<Lock> {
     const { backend, keys, options } = call;
-    const caller = new Caller(this.#context, true);
+    const caller = new Caller(this.#context, 'manual');
     const holds = new HoldSet(this.#context, backend, keys, caller);
     if (!options.enabled) return this.#handleOf(holds);
     requireTransfer(backend, 'resume()');
@@ -239,7 +239,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Acquires a single key, for the `@nestjs/locks` adapter and the conformance suite, which work on the hold. */
   async acquire(backend: Backend, request: LockRequest): Promise<Hold> {
-    const hold = await this.#enqueue(backend, request, new Caller(this.#context, true)).promise;
+    const hold = await this.#enqueue(backend, request, new Caller(this.#context, 'manual')).promise;
     hold.start();
     return hold;
   }
@@ -422,6 +422,7 @@ export class LockEngine implements LockTelemetrySource {
     if (this.#isClosed) throw new LockShutdownError(key);
   }
 
+  /** Jobs and holders come first, because the log of a long wait names only the first few. */
   #activities(): Activity[] {
     const waiters = this.allQueues().flatMap((queue) => queue.allWaiters);
     return [...this.#tasks, ...this.#allHolds(), ...waiters, ...this.#context.releasing];

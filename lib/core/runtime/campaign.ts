@@ -55,7 +55,7 @@ export class Campaign {
       });
     } finally {
       for (const unsubscribe of subscriptions) unsubscribe?.();
-      // Every shutdown ends the term. If it needed a timer to notice that, it would hang under a test's fake timers.
+      // The shutdown waits for this term. Its next poll would never come under a test's fake timers.
       engine.gracePeriod?.pollNow();
     }
   }
