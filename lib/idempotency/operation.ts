@@ -1,6 +1,6 @@
 // Keeps the records of two methods apart, and those of two clients.
 import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
-import { declaredParameters } from '../core/keys/parameters.js';
+import { declaredParameters, namesUsedBy } from '../core/keys/parameters.js';
 import { parseTemplate, type Placeholder } from '../core/keys/template.js';
 import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
@@ -131,11 +131,12 @@ function requestPathOf(
   return start && [...start, ...path];
 }
 
-/** Returns the positions of the parameters that occur in a function's source again after their declaration. */
+/** Returns the positions of the parameters that a function uses. */
 function usedPositions(key: KeyFunction): number[] {
-  const words = String(key).split(/[^\p{ID_Continue}$]+/u);
-  const isUsed = (name: string): boolean => words.indexOf(name) !== words.lastIndexOf(name);
+  const used = namesUsedBy(key);
   // A function that reads its instance may find a scope there.
-  if (words.includes('this')) return [];
-  return declaredParameters(key).names.flatMap((names, position) => (names.some(isUsed) ? [position] : []));
+  if (used.has('this')) return [];
+  return declaredParameters(key).names.flatMap((names, position) =>
+    names.some((name) => used.has(name)) ? [position] : [],
+  );
 }

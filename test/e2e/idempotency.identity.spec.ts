@@ -12,6 +12,7 @@ import {
   type ModuleMetadata,
   type Type,
 } from '@nestjs/common';
+import { runInThisContext } from 'node:vm';
 import { ModuleRef } from '@nestjs/core';
 import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
@@ -194,6 +195,9 @@ describe('a key that reads a header', () => {
     return Payments;
   }
 
+  /** Keeps the source of a function as it is written, with its comments. */
+  const compile = (source: string) => runInThisContext(`(${source}\n)`) as () => string;
+
   it.each<Use>([
     ['pay:<key>', {}],
     ['pay:<0>', {}],
@@ -203,6 +207,14 @@ describe('a key that reads a header', () => {
     ['pay:<account>:<key>', {}],
     ['pay:<this.region>:<key>', {}],
     [(key: string) => key, { name: 'pay' }],
+    ...[
+      'function (key) { /* this is unique */ return key; }',
+      'function (key) { return `this ${key}`; }',
+      'function (key) { return [key].map(function (part) { return this + part; }, "pay:")[0]; }',
+      '(key, all, request) => key // the request is not needed',
+      '(key, all, request) => `request:${key}`',
+      '(key, all, request, body) => JSON.stringify({ request: body.request, key })',
+    ].map((source): Use => [compile(source), { name: 'pay' }]),
   ])('is refused without a scope: %p', async (...use) => {
     await expect(start({ controllers: [controllerWith(use)] })).rejects.toThrow(
       "Use header('idempotency-key', { scope",
@@ -212,6 +224,8 @@ describe('a key that reads a header', () => {
   it.each<Use>([
     ['pay:<request.user.id>:<key>', {}],
     ['pay:<this.user>:<key>', {}],
+    [compile('function (key) { return [key].map((part) => `${this.user}:${part}`)[0]; }'), { name: 'pay' }],
+    [compile('(key, all, request) => JSON.stringify({ key, [request.user.id]: true })'), { name: 'pay' }],
     [(_key: string, _all: object, _request: object, body: { id: string }) => body.id, { name: 'pay' }],
   ])('is accepted with a scope, or if the header is not used: %p', async (...use) => {
     await expect(start({ controllers: [controllerWith(use)] })).resolves.toBeDefined();

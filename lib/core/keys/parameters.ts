@@ -22,7 +22,7 @@ export function keepParameters(wrapper: AnyFunction, method: AnyFunction): void 
 
 /** Parses the parameter names from a function's source. The result is empty if the source cannot be parsed. */
 export function parametersOf(method: AnyFunction, callSite: string): Parameters {
-  const { params = [] } = parseFunction(String(wrapped.get(method) ?? method)) ?? {};
+  const { params = [] } = parseFunction(method) ?? {};
   return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, callSite])));
 }
 
@@ -31,13 +31,35 @@ export function parametersOf(method: AnyFunction, callSite: string): Parameters 
  * takes a rest parameter or reads `arguments`, and a Proxy has no source.
  */
 export function declaredParameters(method: AnyFunction): { readonly names: string[][]; readonly isComplete: boolean } {
-  const source = String(wrapped.get(method) ?? method);
-  const params = parseFunction(source)?.params;
+  const params = parseFunction(method)?.params;
   const positional = params?.filter(({ type }) => type !== 'RestElement') ?? [];
   return {
     names: positional.map((pattern, index) => namesIn(pattern, 'computed', [index, '']).map(([name]) => name)),
-    isComplete: positional.length === params?.length && !/\.apply\([^,]+, arguments\)|\.\.\.arguments\b/.test(source),
+    isComplete: positional.length === params?.length && !namesUsedBy(method).has('arguments'),
   };
+}
+
+/**
+ * Returns the variables that the body of a function mentions, including its own `this` and `arguments`. Comments,
+ * strings and the names of properties do not count. The result is empty if the source cannot be parsed.
+ */
+export function namesUsedBy(method: AnyFunction): ReadonlySet<string> {
+  const body = parseFunction(method)?.body;
+  return new Set(body && variablesIn(body));
+}
+
+function variablesIn(node: AnyNode): string[] {
+  if (node.type === 'Identifier') return [node.name];
+  if (node.type === 'ThisExpression') return ['this'];
+  if (node.type === 'MemberExpression' && !node.computed) return variablesIn(node.object);
+  if (node.type === 'Property' && !node.computed) return variablesIn(node.value);
+  const names = Object.values(node).flat().filter(isNode).flatMap(variablesIn);
+  const hasOwnThis = node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration';
+  return hasOwnThis ? names.filter((name) => name !== 'this' && name !== 'arguments') : names;
+}
+
+function isNode(value: unknown): value is AnyNode {
+  return typeof property(value, 'type') === 'string';
 }
 
 export function property(value: unknown, name: string): unknown {
@@ -45,7 +67,8 @@ export function property(value: unknown, name: string): unknown {
 }
 
 // A method's source parses only inside an object literal, and an arrow function's only outside one.
-function parseFunction(source: string): FunctionNode | undefined {
+function parseFunction(method: AnyFunction): FunctionNode | undefined {
+  const source = String(wrapped.get(method) ?? method);
   for (const text of [`({${source}})`, `(${source})`]) {
     try {
       const program = parse(text, {
