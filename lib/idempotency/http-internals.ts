@@ -51,6 +51,7 @@ const REPLAYED_HEADERS = [
   'location',
   'vary',
 ];
+const NO_CONTENT = 204;
 const NOT_MODIFIED = 304;
 const STREAM = Symbol('stream');
 
@@ -192,7 +193,9 @@ export function replaceResponse(response: HttpResponse, stored: StoredResponse):
       if ('raw' in response) response.header(name, value);
       else response.setHeader(name, value);
     }
-    if (stored.body?.length && response === raw) raw.setHeader('content-length', Buffer.byteLength(stored.body));
+    // Node no longer adds the length once that header has been removed. Fastify sets it itself.
+    if (response === raw && stored.status !== NO_CONTENT)
+      raw.setHeader('content-length', Buffer.byteLength(stored.body ?? ''));
     response.statusCode = stored.status;
     return send.call(response, stored.body);
   };

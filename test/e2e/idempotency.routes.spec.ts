@@ -1,4 +1,4 @@
-import { Controller, Post, Query, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { Controller, HttpCode, Post, Query, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { FastifyAdapter, RouteConstraints, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
@@ -39,6 +39,16 @@ class Payments {
   async validated(@Query({ transform: () => gate.pass() }) _query: unknown) {
     runs += 1;
   }
+
+  @Post('accepted')
+  @HttpCode(202)
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async accepted() {}
+
+  @Post('no-content')
+  @HttpCode(204)
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async noContent() {}
 
   @Post('broken')
   @Idempotent(header('Idempotency-Key', { scope: 'global' }))
@@ -95,6 +105,18 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it('keeps two routes apart when they receive the same key', async () => {
     expect((await post('pay')).body).toEqual({ paid: 1 });
     expect((await post('refund')).body).toEqual({ refunded: 2 });
+  });
+
+  it.each([
+    ['accepted', '0'],
+    ['no-content', null],
+  ])('frames the replay of /%s like the first response', async (path, length) => {
+    for (const replayed of [null, 'true']) {
+      const init = { method: 'POST', headers: { 'Idempotency-Key': 'k', connection: 'close' } };
+      const { headers } = await fetch(`${url}/${path}`, init);
+      const names = ['idempotent-replayed', 'content-length', 'transfer-encoding'];
+      expect(names.map((name) => headers.get(name))).toEqual([replayed, length, null]);
+    }
   });
 
   it('reruns a handler that failed, including for a waiting request', async () => {
