@@ -10,8 +10,8 @@ import { show } from '../utils/show.js';
 export interface HeaderKeyOptions {
   /**
    * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it
-   * returns none, the request is refused with status 400. With `'global'`, every client that sends a key receives that
-   * key's response.
+   * returns none, the request is refused with status 400, and if it throws, the request fails with that error. With
+   * `'global'`, every client that sends a key receives that key's response.
    */
   readonly scope: 'global' | ((request: never) => string | number | undefined | Promise<string | number | undefined>);
   /**

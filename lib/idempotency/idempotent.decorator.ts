@@ -14,6 +14,7 @@ import { methodInfo } from '../nest/decorators/method-info.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/method-decorator.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
+import { warnIfHung } from '../nest/interceptors/hung-holder.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
@@ -23,7 +24,7 @@ import { show } from '../utils/show.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
-import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
+import { checkCallOptions, readCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntimeRef,
@@ -181,6 +182,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (isRoute && current.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
+    const served = CurrentRequest.served(isHandler);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
@@ -192,7 +194,12 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const call = { ...identity, options, callSite, execute: () => execute(body, probe) };
+    const watchedBody = (request: CurrentRequest) => (): Promise<unknown> => {
+      const { settings } = runtime;
+      const { lockTtl } = readCallOptions(settings, options, callSite);
+      return warnIfHung({ request, callSite, key: identity.key, clock: settings.clock, ttl: lockTtl }, body);
+    };
+    const call = { ...identity, options, callSite, execute: () => execute(served ? watchedBody(served) : body, probe) };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
     if (scope === undefined) return runtime.run(call);
@@ -259,7 +266,12 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
     const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], callSite);
     const digest = fingerprint
       ? digestOf(await readInput(call, callSite, () => fingerprint.apply(self, args)))
-      : await readInput(call, callSite, async () => digestOf(await payloadOf(request, callSite)));
+      : await readInput(
+          call,
+          callSite,
+          async () => digestOf(await payloadOf(request, callSite)),
+          unsupportedContentFor,
+        );
     // No name is empty, so the key cannot be that of a named operation.
     return { operation: '', key, fingerprint: digest };
   };
@@ -271,6 +283,7 @@ async function readInput<T>(
   { runtime, request }: MethodCall,
   callSite: string,
   read: () => T | Promise<T>,
+  refusalFor = badRequestFor,
 ): Promise<T> {
   try {
     return await read();
@@ -282,10 +295,9 @@ async function readInput<T>(
   }
 }
 
-function refusalFor(cause: unknown): HttpException | undefined {
-  if (isLockError(cause, LockErrorCode.Options))
-    return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
-  return badRequestFor(cause);
+function unsupportedContentFor(cause: unknown): HttpException | undefined {
+  if (!isLockError(cause, LockErrorCode.Options)) return undefined;
+  return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
 }
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {

@@ -15,8 +15,6 @@ export interface LockMetadata {
   readonly shape: ReturnShape;
   readonly endless: boolean;
   readonly abortOnDisconnect: boolean | undefined;
-  /** Whether its `onContended` function mentions `context`. Minifiers keep the names of properties. */
-  readonly readsContext: boolean;
   /** The lock options, excluding those that only the decorator accepts. */
   readonly options: LockOptions;
 }

@@ -3,6 +3,7 @@
 import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ApplicationConfig, DiscoveryService, ModulesContainer } from '@nestjs/core';
+import type { EventEmitter } from 'node:events';
 import { isDeepStrictEqual, types } from 'node:util';
 import { isObject, optionError } from '../core/options/index.js';
 
@@ -70,14 +71,37 @@ export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
 }
 
-/** @throws LockOptionsError for a `@GrpcStreamMethod()`, whose messages Nest does not buffer reliably during a wait */
+/** Returns the `GrpcMethodStreamingType` of a handler, or `undefined` if it is not a gRPC method. */
+function grpcStreamingOf(handler: object): unknown {
+  const [pattern] = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];
+  return isObject(pattern) ? pattern['streaming'] : undefined;
+}
+
+/** Whether a handler has `@GrpcMethod()`. */
+export function isGrpcHandler(handler: object): boolean {
+  return grpcStreamingOf(handler) === 'no_stream';
+}
+
+/**
+ * Whether a call of a `@GrpcMethod()` is server-streaming. Its decorator and its call are those of a unary method, but
+ * Nest handles backpressure only for a stream.
+ */
+export function streamsGrpcResponses(call: EventEmitter): boolean {
+  return call.listenerCount('drain') > 0;
+}
+
+/** @throws LockOptionsError for a handler of a gRPC call whose client sends a stream */
 export function refuseGrpcStream(handler: object, callSite: string): void {
-  const patterns = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];
-  if (!patterns.some((pattern) => isObject(pattern) && pattern['streaming'] === 'rx_stream')) return;
-  throw optionError(
-    callSite,
-    'a @GrpcStreamMethod() can lose the messages that arrive while it waits. Move the decorator to a service method that it calls, or use @GrpcStreamCall()',
-  );
+  const fix = 'Move the decorator to a service method that it calls, and that returns when its work has ended';
+  switch (grpcStreamingOf(handler)) {
+    case 'rx_stream':
+      throw optionError(callSite, `a @GrpcStreamMethod() can lose the messages that arrive while it waits. ${fix}`);
+    case 'pt_stream':
+      throw optionError(
+        callSite,
+        `a @GrpcStreamCall() can return before its listeners have handled the messages. ${fix}`,
+      );
+  }
 }
 
 // Routes, for `@Idempotent()`

@@ -11,6 +11,8 @@ interface Payment {
   readonly order: { readonly id: string };
 }
 
+const idOf = ({ order }: Partial<Payment>) => order?.id as string;
+
 @Injectable()
 class Payments {
   @DistributedLock('order:<payment.order.id>')
@@ -21,6 +23,8 @@ class Payments {
 
 @Controller()
 class Shop {
+  /** Never set. */
+  declare readonly config: { readonly prefix: string };
   @Inject(Payments) private readonly payments!: Payments;
 
   @Post('template')
@@ -28,12 +32,26 @@ class Shop {
   async template(@Body() _payment: Payment): Promise<void> {}
 
   @Post('function')
-  @DistributedLock(({ order }: Payment) => lockKey`order:${order.id}`)
+  @DistributedLock((payment: Payment) => lockKey`order:${idOf(payment)}`)
   async function(@Body() _payment: Payment): Promise<void> {}
 
   @Post('condition')
-  @DistributedLock('order:<0.order.id>', { condition: ({ order }: Payment) => order.id !== 'test' })
+  @DistributedLock('order:<0.order.id>', { condition: (payment: Payment) => idOf(payment) !== 'test' })
   async condition(@Body() _payment: Payment): Promise<void> {}
+
+  @Post('faulty-function')
+  @DistributedLock(function (this: Shop) {
+    return this.config.prefix;
+  })
+  async faultyFunction(): Promise<void> {}
+
+  @Post('faulty-condition')
+  @DistributedLock('shop', {
+    condition(this: Shop) {
+      return this.config.prefix !== '';
+    },
+  })
+  async faultyCondition(): Promise<void> {}
 
   @Post('second-lock')
   @DistributedLock('shop')
@@ -86,6 +104,11 @@ describe.each(platforms.slice(0, 2))('a request without a usable value for a key
       });
     },
   );
+
+  it.each(['faulty-function', 'faulty-condition'])('is not blamed for the bug of /%s', async (path) => {
+    const bug = { name: 'TypeError' };
+    expect(await post(path, [{}, {}])).toMatchObject({ statuses: [500, 500], errors: [bug, bug], warnings: [] });
+  });
 
   it('is a programming error in a service', async () => {
     expect(await post('service', [{}])).toMatchObject({ statuses: [500], errors: [{ code: 'LOCK_KEY' }] });

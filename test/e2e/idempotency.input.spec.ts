@@ -1,4 +1,4 @@
-// Whatever a client sends, an idempotent route does not respond with 500.
+// An idempotent route responds with 500 to a bug of the application, and to nothing that a client sends.
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Body, Controller, Post, type INestApplication } from '@nestjs/common';
 import type { NestExpressApplication } from '@nestjs/platform-express';
@@ -10,6 +10,7 @@ import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { LockOptionsError } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { nextTurn } from '../support/time.js';
@@ -46,7 +47,7 @@ class Payments {
   }
 
   @Post('function')
-  @Idempotent((body: { id: string }) => body.id, {
+  @Idempotent((body?: { id: string }) => body?.id as string, {
     name: 'refund',
     fingerprint: (body: { id: { part: string } }) => body.id.part,
   })
@@ -55,10 +56,22 @@ class Payments {
   }
 
   @Post('user')
-  @Idempotent(header('Idempotency-Key', { scope: (request: { user: { id: string } }) => request.user.id }))
+  @Idempotent(header('Idempotency-Key', { scope: (request: { user?: { id: string } }) => request.user?.id }))
   async byUser() {
     return 'paid';
   }
+
+  @Post('faulty-scope')
+  @Idempotent(header('Idempotency-Key', { scope: (request: { usr: { id: string } }) => request.usr.id }))
+  async faultyScope() {}
+
+  @Post('faulty-key')
+  @Idempotent((config: { prefix: string }) => config.prefix, { name: 'faulty' })
+  async faultyKey(_config: unknown) {}
+
+  @Post('misconfigured-scope')
+  @Idempotent(header('Idempotency-Key', { scope: () => Promise.reject(new LockOptionsError('no such store')) }))
+  async misconfiguredScope() {}
 
   @Post('large')
   @byHeader()
@@ -120,6 +133,10 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect(warnings).toEqual([
       expect.stringMatching(/Payments\.byTemplate refused .* status 400.*: <body\.id> is undefined/),
     ]);
+  });
+
+  it.each(['faulty-scope', 'faulty-key', 'misconfigured-scope'])('does not blame the client for /%s', async (path) => {
+    expect([(await post(path)).status, warnings]).toEqual([500, []]);
   });
 
   it('compares a body of any depth', async () => {

@@ -10,6 +10,7 @@ import {
 } from '@nestjs/common';
 import {
   EventPattern,
+  GrpcStreamCall,
   GrpcStreamMethod,
   MessagePattern,
   Payload,
@@ -26,7 +27,8 @@ import {
   type LockContendedError,
   type LockModuleOptions,
 } from '../../lib/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -77,7 +79,12 @@ class Orders {
     return 'ran';
   }
 
+  @MessagePattern('fallback without interceptor')
+  @DistributedLock('quick', { wait: 0, onContended: ({ context }) => context?.getType() ?? 'none' })
+  async fallbackWithoutInterceptor(): Promise<void> {}
+
   @MessagePattern('fallback')
+  @UseInterceptors(LockInterceptor)
   @DistributedLock('quick', { wait: 0, onContended: ({ context }) => context?.getType() })
   async fallback(): Promise<void> {}
 
@@ -188,9 +195,9 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     expect(await ask(pattern)).toBe('ran');
   });
 
-  it('passes the execution context to an onContended function', async () => {
+  it('passes the execution context to an onContended function only if LockInterceptor is bound', async () => {
     await using _held = await locks.acquire('quick');
-    expect(await ask('fallback')).toBe('rpc');
+    expect([await ask('fallback'), await ask('fallback without interceptor')]).toEqual(['rpc', 'none']);
   });
 
   it('logs an internal error and hides its details from the client', async () => {
@@ -256,17 +263,21 @@ if (hasServer('redis')) {
   });
 }
 
-it('refuses a gRPC stream that would subscribe to its messages too late', async () => {
-  @Controller()
-  class Uploads {
-    @GrpcStreamMethod()
-    @DistributedLock('upload')
-    upload(messages: Observable<string>): Observable<string> {
-      return messages;
+describe.each(Object.entries({ GrpcStreamMethod, GrpcStreamCall }))('a handler with @%s()', (name, GrpcStream) => {
+  it.each([
+    ['locked', DistributedLock('upload')],
+    ['idempotent', Idempotent(() => 'one', { name: 'upload' })],
+  ])('cannot be %s', async (_, decorator) => {
+    @Controller()
+    class Uploads {
+      @GrpcStream()
+      @(decorator as MethodDecorator)
+      async upload(): Promise<void> {}
     }
-  }
-  const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Uploads] })
-    .setLogger(log)
-    .compile();
-  await expect(module.init()).rejects.toThrow(/Uploads.upload: .*use @GrpcStreamCall/);
+    const imports = [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })];
+    const module = await Test.createTestingModule({ imports, controllers: [Uploads] })
+      .setLogger(log)
+      .compile();
+    await expect(module.init()).rejects.toThrow(new RegExp(`Uploads.upload: a @${name}.*to a service method`));
+  });
 });

@@ -74,6 +74,7 @@ export declare class Surroundings {
   readonly feed: Observable<MessageEvent>;
   readonly stock: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
   readonly shop: Shop;
+  readonly payments: { send(pattern: string, data: object): Observable<unknown> };
   readonly queue: { add(name: string, data: object): Promise<unknown> };
   readonly nestLocks: Locks;
   importFiles(signal: AbortSignal): Promise<void>;

@@ -86,14 +86,19 @@ export function valueEncoder(next: string): EncodeValue {
 
 function textOf(value: unknown, name: string, callSite: string): string {
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
-  const fix =
-    isObject(value) && !Array.isArray(value)
-      ? 'Name one of its properties, or convert it in a key function: (id) => lockKey`order:${id.toString()}`. '
-      : '';
   throw new LockKeyError(
     `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
-      `${fix}Nothing was locked.`,
+      `${adviceFor(value)}Nothing was locked.`,
   );
+}
+
+function adviceFor(value: unknown): string {
+  if (!isObject(value) || Array.isArray(value)) return '';
+  const convert = 'convert it in a key function: (id) => lockKey`order:${id.toString()}`. ';
+  // The brand of the package `long`. Its properties are halves of the number, so neither identifies it.
+  if (value['__isLong__'] === true)
+    return `For an int64 of gRPC, set loader: { longs: String } in the options of the transport, or ${convert}`;
+  return `Name one of its properties, or ${convert}`;
 }
 
 function isScalar(value: unknown): value is number | bigint | boolean {

@@ -83,8 +83,8 @@ export interface ContendedInfo {
  * The action to take when the key does not become free within `wait`.
  *
  * - `throw`: the call fails with `LockContendedError`.
- * - `skip`: the callback does not run, and the call returns `undefined`. An Observable or an async iterable completes
- *   without a value.
+ * - `skip`: the callback does not run, and the call returns `undefined`. The Observable or async iterable of a
+ *   service completes without a value, and a handler responds without content.
  * - A function: its result is returned in place of the callback's.
  *
  * A store outage is not contention: it throws `LockUnavailableError` regardless of this option.

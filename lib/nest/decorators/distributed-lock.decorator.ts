@@ -26,8 +26,11 @@ export interface DistributedLockOptions<
   C extends 'throw' | 'skip' = 'throw' | 'skip',
 > extends Omit<LockOptions, 'signal' | 'onContended'> {
   /**
-   * The action to take when the key does not become free within `wait`: see {@link OnContended}. A function also
-   * receives the method's arguments, and its result replaces the method's. Default `throw`.
+   * The action to take when the key does not become free within `wait`: see {@link OnContended}. Default `throw`.
+   *
+   * A function also receives the method's arguments, and the instance as `this`. Its result replaces the method's, and
+   * may be a value or have the method's return type. A handler that is skipped responds without content, whatever its
+   * return type.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**
@@ -180,16 +183,7 @@ function lockedBy(key: KeySource, options: object) {
       keysOf,
     });
     descriptor.value = keepIdentity(locked, method);
-    const readsContext = /\bcontext\b/.test(String(onContended));
-    addLockMetadata(target, name, locked, {
-      id,
-      callSite,
-      shape,
-      endless,
-      abortOnDisconnect,
-      readsContext,
-      options: given,
-    });
+    addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
     injectService(target);
     bindInterceptor(target, name, descriptor);
   };

@@ -1,14 +1,16 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ExecutionContext } from '@nestjs/common';
-import { isObservable, Observable, takeWhile } from 'rxjs';
-import type { LockBody } from '../../core/engine/lock.js';
+import { EMPTY, isObservable, Observable, of, takeWhile } from 'rxjs';
+import type { Lock, LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { show } from '../../utils/show.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../interceptors/current-request.js';
 import { badRequestFor, logRefusal, logUndelivered } from '../interceptors/handler-errors.js';
+import { warnIfHung } from '../interceptors/hung-holder.js';
 import { LockScope } from '../interceptors/lock-scope.js';
+import { emptyResultOf } from '../interceptors/transports.js';
 import { isEndless } from '../lock-metadata.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
@@ -17,9 +19,8 @@ import { streamShapeOf, type Method } from '../method-decorator.js';
 /** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {
   /**
-   * The execution context of the current handler. It is available if `LockInterceptor` wraps the handler: the handler
-   * itself is locked, or the application binds the interceptor. The handler of a gateway or a microservice gets the
-   * interceptor for this purpose only if the function itself mentions `context`.
+   * The execution context of the current handler, if `LockInterceptor` wraps it. A locked route or resolver always has
+   * the interceptor. Bind it to any other handler, including a locked one of a gateway or a microservice.
    */
   readonly context: ExecutionContext | undefined;
 }
@@ -47,7 +48,13 @@ interface LockedCall {
   readonly isHandler: boolean;
   /** Whether an unsubscription cancels the wait. */
   readonly isCancellable: boolean;
-  /** @param unsubscribed cancels the wait */
+  /** Logs an error that has no subscriber left. */
+  logUndelivered(error: unknown): void;
+  /**
+   * Resolves to the result of `body` or, if the key is contended, to that of `onContended`.
+   *
+   * @param unsubscribed cancels the wait
+   */
   withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
@@ -74,20 +81,42 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   const endless = locked.endless || (routeHandler !== undefined && isEndless(routeHandler));
   // The module's default does not cancel the wait of a service, whose handler may have done a part of its work.
   const cancelsWait = locked.abortOnDisconnect ?? (ref.abortOnDisconnect && scope !== undefined);
+  const served = CurrentRequest.served(scope !== undefined);
   return {
     isHandler: scope !== undefined,
     isCancellable: cancelsWait || endless,
+    logUndelivered: (error) => logUndelivered(ref, callSite, error),
     withLock(method, unsubscribed) {
       const withLock = async (body: LockBody<unknown>): Promise<unknown> => {
         const runtime = ref.current ?? (await ref.started(callSite));
         const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
         const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
-        const options = optionsFor(locked, runtime, request?.context, args);
-        return await runtime.withLock(keys, options, body, { signal, bodySignal, endless });
+        const options = optionsFor(locked, runtime, { self, args, context: request?.context });
+        let hasRun = false as boolean;
+        const run: LockBody<unknown> = (lock) => {
+          hasRun = true;
+          return served ? runWatched(locked, runtime, served, lock, body) : body(lock);
+        };
+        const result = await runtime.withLock(keys, options, run, { signal, bodySignal, endless });
+        const isSkipped = !hasRun && result === undefined;
+        return isSkipped && scope && request ? emptyResultOf(request.context) : result;
       };
       return scope === undefined ? withLock(method) : scope.acquire(id, withLock, method);
     },
   };
+}
+
+/** Runs the body of a call that serves a request, with a warning if it hangs. */
+function runWatched(
+  { callSite, options }: LockedMethod,
+  runtime: LockRuntime,
+  request: CurrentRequest,
+  lock: Lock,
+  body: LockBody<unknown>,
+): Promise<unknown> {
+  const { ttl, enabled } = runtime.resolve(options, callSite);
+  const isHeld = (): boolean => enabled && lock.held;
+  return warnIfHung({ request, callSite, key: lock.key, clock: runtime.engine.clock, ttl, isHeld }, () => body(lock));
 }
 
 function needsLock({ condition, callSite }: LockedMethod, self: unknown, args: readonly never[]): boolean {
@@ -100,18 +129,20 @@ function anyOf(first: AbortSignal | undefined, second: AbortSignal | undefined):
   return first && second ? AbortSignal.any([first, second]) : (first ?? second);
 }
 
-/** Returns the method's options, with the execution context and the arguments bound to an `onContended` function. */
+/** Returns the method's options, with an `onContended` function bound to the instance, context and arguments. */
 function optionsFor(
   locked: LockedMethod,
   { defaults }: LockRuntime,
-  context: ExecutionContext | undefined,
-  args: readonly never[],
+  { self, args, context }: Pick<ContendedCall, 'context'> & { readonly self: unknown; readonly args: readonly never[] },
 ): LockOptions {
   const { options } = locked;
   const fallback: LockedMethod['onContended'] | string =
     locked.onContended ?? options.onContended ?? defaults.onContended;
   if (typeof fallback !== 'function') return options;
-  return { ...options, onContended: (info: ContendedInfo): unknown => fallback({ ...info, context }, ...args) };
+  return {
+    ...options,
+    onContended: (info: ContendedInfo): unknown => fallback.call(self, { ...info, context }, ...args),
+  };
 }
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
@@ -192,14 +223,17 @@ export function lockedObservable(locked: LockedMethod): Method {
           if (endsAtOnce) subscriber.add(subscription);
         });
       call.withLock(body, unsubscribed.signal).then(
-        (result) => {
-          if (result !== RAN && result !== undefined) subscriber.next(result);
-          subscriber.complete();
-        },
-        (error: unknown) => (subscriber.closed ? logUndelivered(locked.callSite, error) : subscriber.error(error)),
+        (result) => (result === RAN ? subscriber.complete() : fallbackStream(result, call).subscribe(subscriber)),
+        (error: unknown) => (subscriber.closed ? call.logUndelivered(error) : subscriber.error(error)),
       );
     });
   };
+}
+
+/** Converts the result of `onContended`. A skipped handler emits `undefined`, because Nest waits for a value. */
+function fallbackStream(result: unknown, { isHandler }: LockedCall): Observable<unknown> {
+  if (isObservable(result)) return result;
+  return result === undefined && !isHandler ? EMPTY : of(result);
 }
 
 /**
@@ -227,7 +261,8 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
       held.then(resolve, reject);
     });
     if (inside === undefined) {
-      if (fallback !== undefined) yield fallback;
+      if (isAsyncIterable(fallback)) yield* fallback;
+      else if (fallback !== undefined) yield fallback;
       return;
     }
     const resource = inside;
@@ -251,4 +286,8 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
       await held;
     }
   };
+}
+
+function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
+  return Symbol.asyncIterator in Object(value);
 }

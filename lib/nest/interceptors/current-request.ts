@@ -1,7 +1,7 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
-import { httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
+import { hasClientGivenUp, httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
 
 const requests = new AsyncContext<CurrentRequest>();
 
@@ -25,6 +25,15 @@ export class CurrentRequest {
     return requests.get();
   }
 
+  /**
+   * Returns the request for which a call is made. Any method but the handler may be called in the async context of one
+   * that ended long ago.
+   */
+  static served(isHandler: boolean): CurrentRequest | undefined {
+    const request = requests.get();
+    return isHandler || request?.hasEnded === false ? request : undefined;
+  }
+
   /** The handler, if the request is for an HTTP route. */
   get routeHandler(): object | undefined {
     return httpResponseOf(this.context) && this.context.getHandler();
@@ -43,6 +52,13 @@ export class CurrentRequest {
   /** Whether the outermost interceptor has already ended with an error, such as a timeout. */
   get hasFailed(): boolean {
     return this.outer?.hasFailed ?? this.#hasFailed;
+  }
+
+  /** Whether the caller has stopped waiting for the result, as after a timeout or a disconnect. */
+  get hasLostCaller(): boolean {
+    if (this.#isAbandoned) return true;
+    if (this.outer !== undefined) return this.outer.hasLostCaller;
+    return this.#isFinished ? this.#hasFailed : hasClientGivenUp(this.context);
   }
 
   /**

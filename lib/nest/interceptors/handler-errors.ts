@@ -2,6 +2,7 @@
 import { BadRequestException, Logger, type ExecutionContext, type HttpException } from '@nestjs/common';
 import { detailOf, isLockError, isLockException, LockErrorCode } from '../../core/errors/index.js';
 import { printable } from '../../utils/printable.js';
+import { throttledLog } from '../../utils/throttled-log.js';
 import { isEventHandler } from '../nest-internals.js';
 import { RequestAbandoned } from './current-request.js';
 import { httpResponseOf, isClientGone } from './transports.js';
@@ -20,14 +21,18 @@ export function nameOf(context: ExecutionContext): string {
   return `${context.getClass().name}.${context.getHandler().name}`;
 }
 
-/** Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is. */
-export async function exceptionFor(context: ExecutionContext, error: unknown): Promise<unknown> {
+/**
+ * Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is.
+ *
+ * @param owner see {@link warnOfFailure}
+ */
+export async function exceptionFor(owner: object, context: ExecutionContext, error: unknown): Promise<unknown> {
   if (!isLockException(error)) return error;
   const transport = context.getType();
   if (transport === 'ws' || transport === 'rpc')
-    return messageExceptionFor({ transport, method: context.getHandler(), name: nameOf(context) }, error);
+    return messageExceptionFor(owner, { transport, method: context.getHandler(), name: nameOf(context) }, error);
 
-  if (isClientGone(context)) logUndelivered(nameOf(context), error);
+  if (isClientGone(context)) logUndelivered(owner, nameOf(context), error);
   const response = httpResponseOf(context);
   if (response?.headersSent === false && error.retryAfter !== undefined)
     response.setHeader('Retry-After', String(error.retryAfter));
@@ -40,6 +45,7 @@ export async function exceptionFor(context: ExecutionContext, error: unknown): P
  * it, and the sender may not await a reply.
  */
 export async function messageExceptionFor(
+  owner: object,
   { transport, method, name }: MessageHandler,
   error: unknown,
 ): Promise<unknown> {
@@ -48,7 +54,7 @@ export async function messageExceptionFor(
     logger.error(error);
     return error;
   }
-  logger.warn(`${name} could not handle a message: ${error.detail}`);
+  warnOfFailure(owner, `${name} could not handle a message`, error);
   const TransportException = await exceptionClassOf(transport);
   if (TransportException === undefined) return error;
   const { message, extensions } = error;
@@ -74,18 +80,37 @@ async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: o
 }
 
 /** Logs the error of a call whose caller has gone, unless it is the cancellation that the application asked for. */
-export function logUndelivered(name: string, error: unknown): void {
+export function logUndelivered(owner: object, name: string, error: unknown): void {
   const { cause } = Object(error) as { cause?: unknown };
   if (error instanceof RequestAbandoned || cause instanceof RequestAbandoned) return;
-  logger.warn(printable(`${name} failed after its caller had gone: ${detailOf(error)}`));
+  warnOfFailure(owner, `${name} failed after its caller had gone`, error);
 }
 
-/** Returns a 400 exception if `cause` means that the request lacks a usable value, and otherwise `undefined`. */
+const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
+
+/**
+ * Logs the failure of a call. Contention and outages are throttled, because they fail all waiters of a key together. A
+ * shutdown is not, because no later line would count the calls that it has dropped.
+ *
+ * @param owner the object that keeps the throttle, so that the applications of a process do not silence each other
+ */
+function warnOfFailure(owner: object, what: string, error: unknown): void {
+  const line = (): string => printable(`${what}: ${detailOf(error)}`);
+  if (!isLockException(error) || error.code === LockErrorCode.Shutdown) {
+    logger.warn(line());
+    return;
+  }
+  const warn = throttledWarnings.get(owner) ?? throttledLog((text) => logger.warn(text));
+  throttledWarnings.set(owner, warn);
+  warn(`${what} with ${error.code}`, line);
+}
+
+/**
+ * Returns a 400 exception if `cause` means that the request lacks a usable value, and otherwise `undefined`. Any other
+ * error of a key function may be a bug, which must remain a 500.
+ */
 export function badRequestFor(cause: unknown): HttpException | undefined {
-  // Thrown by a function such as `(request) => request.user.id`. Other TypeErrors, such as those of fetch(), are not
-  // the client's fault.
-  const isMissing = /^TypeError: Cannot (read|destructure) /.test(String(cause));
-  if (!isMissing && !isLockError(cause, LockErrorCode.Key)) return undefined;
+  if (!isLockError(cause, LockErrorCode.Key)) return undefined;
   return new BadRequestException('The request lacks a value that identifies it', { cause });
 }
 

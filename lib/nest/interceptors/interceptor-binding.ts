@@ -4,7 +4,13 @@ import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestj
 import type { ApplicationConfig } from '@nestjs/core';
 import type { Observable } from 'rxjs';
 import { declaringPrototype, hasRecordLease, lockIdsOf, locksOf, restoreLockMetadata } from '../lock-metadata.js';
-import { interceptorsOf, precedeGlobalInterceptors, setInterceptors, transportsOf } from '../nest-internals.js';
+import {
+  interceptorsOf,
+  isGrpcHandler,
+  precedeGlobalInterceptors,
+  setInterceptors,
+  transportsOf,
+} from '../nest-internals.js';
 import { LockInterceptor } from './lock.interceptor.js';
 import { wrapMessageHandler } from './message-handler.js';
 
@@ -73,7 +79,9 @@ export function positionInterceptors(
     otherTransports.length > 0 ||
     [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
     Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
-    locks.some((lock) => lock.shape !== 'promise' || lock.readsContext) ||
+    // Only the context shows whether a skipped gRPC call is to send a message or an empty stream.
+    isGrpcHandler(method) ||
+    locks.some((lock) => lock.shape !== 'promise') ||
     (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
   if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {

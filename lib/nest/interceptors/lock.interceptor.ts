@@ -75,8 +75,9 @@ function handle(
       request.finish(hasSucceeded);
       return scope.close(hasSucceeded);
     },
-    mapError: (error) => (outer === undefined && !request.isAbandoned ? exceptionFor(context, error) : error),
-    onUndelivered: (error) => logUndelivered(nameOf(context), error),
+    mapError: (error) =>
+      outer === undefined && !request.isAbandoned ? exceptionFor(interceptor, context, error) : error,
+    onUndelivered: (error) => logUndelivered(interceptor, nameOf(context), error),
   });
 
   const pass = { interceptor, outer, request, scope, relay };

@@ -39,7 +39,7 @@ async function handle(handler: MessageHandler, call: () => unknown): Promise<unk
     return result;
   } catch (error) {
     await scope.close(false)?.catch(() => undefined);
-    throw await messageExceptionFor(handler, error);
+    throw await messageExceptionFor(handler.method, handler, error);
   }
 }
 
@@ -57,8 +57,8 @@ function holdDuring(stream: Observable<unknown>, scope: LockScope, handler: Mess
     new Relay(subscriber, {
       unsubscribe: isEndless(handler.method) ? 'immediately' : 'at-next-value',
       release: (hasSucceeded) => scope.close(hasSucceeded),
-      mapError: (error) => messageExceptionFor(handler, error),
-      onUndelivered: (error) => logUndelivered(handler.name, error),
+      mapError: (error) => messageExceptionFor(handler.method, handler, error),
+      onUndelivered: (error) => logUndelivered(handler.method, handler.name, error),
     }).start(stream);
   });
   // Nest subscribes in this turn of the event loop, unless the client has gone while the call waited for its lock.

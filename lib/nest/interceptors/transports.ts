@@ -1,8 +1,11 @@
 // What `LockInterceptor` needs to know about each of Nest's transports.
+import type { EventEmitter } from 'node:events';
 import { ServerResponse } from 'node:http';
 import { Http2ServerResponse } from 'node:http2';
 import type { ExecutionContext } from '@nestjs/common';
+import { EMPTY } from 'rxjs';
 import { SharedListener } from '../../utils/shared-listener.js';
+import { isGrpcHandler, isSseHandler, streamsGrpcResponses } from '../nest-internals.js';
 
 /**
  * Returns Node's response to an HTTP request, or `undefined` for any other call. The type of a context does not prove a
@@ -37,6 +40,28 @@ export function requestObjectOf(context: ExecutionContext): unknown {
 /** Whether the transport sends each value of a stream. HTTP and GraphQL wait for the last one. */
 export function sendsEveryValue(context: ExecutionContext): boolean {
   return context.getType() === 'ws' || context.getType() === 'rpc';
+}
+
+/**
+ * Returns the result with which a handler responds without content. It is `undefined`, except where that would be sent
+ * as a blank event, or could not be serialized.
+ */
+export function emptyResultOf(context: ExecutionContext): unknown {
+  const call = grpcCallOf(context);
+  if (call !== undefined) return streamsGrpcResponses(call) ? EMPTY : {};
+  return isSseHandler(context.getHandler()) ? EMPTY : undefined;
+}
+
+/** Returns the call of `@grpc/grpc-js`, or `undefined` on any other transport. */
+function grpcCallOf(context: ExecutionContext): (EventEmitter & { readonly cancelled: boolean }) | undefined {
+  return context.getType() === 'rpc' && isGrpcHandler(context.getHandler()) ? context.getArgByIndex(2) : undefined;
+}
+
+/** Whether the transport shows that the client has received an error, has disconnected or has cancelled its call. */
+export function hasClientGivenUp(context: ExecutionContext): boolean {
+  const response = httpResponseOf(context);
+  const hasSentError = response !== undefined && response.headersSent && response.statusCode >= 400;
+  return hasSentError || isClientGone(context) || grpcCallOf(context)?.cancelled === true;
 }
 
 /** An HTTP/1 or HTTP/2 response, or a socket. It emits `close` when the client disconnects. */

@@ -26,6 +26,7 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Mailer { sendCode(userId: number): Promise<void> }`,
+  'docs/guides/nest.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
     declare const id: number; declare const url: string;`,

@@ -47,6 +47,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/guides/production.md': 'it listens on a fixed port, and installs signal handlers',
   'docs/zh/production.md': 'the same',
   'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
+  '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/integration/docs/jobs.spec.ts',
@@ -128,7 +129,7 @@ function declared(locks: LockService): Record<string, unknown> {
   const self = {
     ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }) },
     ...{ stock: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
-    ...{ computeTotal: done, transfer: done, book: done },
+    ...{ computeTotal: done, transfer: done, book: done, payments: { send: () => of('paid') } },
   };
   return {
     ...{

@@ -1,0 +1,45 @@
+import { Logger } from '@nestjs/common';
+import type { Clock } from '../../core/contract/index.js';
+import { printable } from '../../utils/printable.js';
+import type { CurrentRequest } from './current-request.js';
+import { nameOf } from './handler-errors.js';
+
+/** A request is polled, because no event reports every way in which it can lose its caller. */
+const POLLS_PER_LEASE = 10;
+
+const logger = new Logger('LockInterceptor');
+
+/** A call that holds a lock, or the lease of an idempotency record, for a request. */
+interface Holder {
+  readonly request: CurrentRequest;
+  readonly callSite: string;
+  readonly key: string;
+  readonly clock: Clock;
+  /** The lease time, in ms. */
+  readonly ttl: number;
+  /** Default: the key is held until the work ends. */
+  readonly isHeld?: () => boolean;
+}
+
+/**
+ * Runs the work of a holder, and warns once if it outlasts its request by its lease time. The key is not released,
+ * because the work may still be running. Nothing else would report it: later calls only see contention.
+ */
+export async function warnIfHung<T>(holder: Holder, work: () => T | Promise<T>): Promise<T> {
+  const { request, callSite, key, clock, ttl, isHeld } = holder;
+  const warn = (): void => {
+    if (isHeld?.() === false) return;
+    const line =
+      `${callSite} still holds "${key}", although its request to ${nameOf(request.context)} ended over ${ttl} ms ago. ` +
+      'The key stays locked until the method ends. If the method can hang, put a timeout inside it: an interceptor cannot stop it.';
+    logger.warn(printable(line));
+  };
+  const next = () => (request.hasLostCaller ? clock.after(ttl, warn) : clock.after(ttl / POLLS_PER_LEASE, poll));
+  const poll = (): void => void (timer = next());
+  let timer = next();
+  try {
+    return await work();
+  } finally {
+    timer.cancel();
+  }
+}

@@ -1,0 +1,217 @@
+// What is logged about work whose caller has gone.
+import { afterEach, describe, expect, it } from '@jest/globals';
+import {
+  Controller,
+  Get,
+  Inject,
+  Injectable,
+  RequestTimeoutException,
+  UseInterceptors,
+  type INestApplication,
+  type NestInterceptor,
+} from '@nestjs/common';
+import { IoAdapter } from '@nestjs/platform-socket.io';
+import { Test } from '@nestjs/testing';
+import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
+import { defer, lastValueFrom, map, merge, of, Subject, take, type Observable } from 'rxjs';
+import { io } from 'socket.io-client';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js';
+import { memoryRecords } from '../../lib/stores/memory/index.js';
+import { manualClock, testLocks } from '../../lib/testing/index.js';
+import { ErrorLog, keysOf } from '../support/nest/application.js';
+import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
+import { Gate, nextTurn, until } from '../support/time.js';
+
+const TTL = 10_000;
+
+let gate: Gate;
+let app: INestApplication;
+
+const timeouts = new Subject<void>();
+const timeOut = (): never => {
+  throw new RequestTimeoutException();
+};
+/** Fails its requests when the test says so. */
+const timeout: NestInterceptor = {
+  intercept: (_, next) => merge(next.handle(), timeouts.pipe(map(timeOut))).pipe(take(1)),
+};
+/** Does not pass an unsubscription on, like a typical transaction interceptor. */
+const awaiting: NestInterceptor = { intercept: async (_, next) => of(await lastValueFrom(next.handle())) };
+
+@Injectable()
+class Payments {
+  @DistributedLock('order:7')
+  charge(): Promise<void> {
+    return gate.pass();
+  }
+}
+
+@Controller()
+class Orders {
+  @Inject(Payments) private readonly payments!: Payments;
+
+  @Get('locked')
+  @DistributedLock('order:7')
+  locked(): Promise<void> {
+    return gate.pass();
+  }
+
+  @Get('observable')
+  @DistributedLock('order:7')
+  observable(): Observable<void> {
+    return defer(() => gate.pass());
+  }
+
+  @Get('idempotent')
+  @Idempotent('order:7')
+  idempotent(): Promise<void> {
+    return gate.pass();
+  }
+
+  @Get('service')
+  @UseInterceptors(LockInterceptor)
+  service(): Promise<void> {
+    return this.payments.charge();
+  }
+
+  @Get('intercepted')
+  @UseInterceptors(timeout)
+  @DistributedLock('order:7')
+  intercepted(): Promise<void> {
+    return gate.pass();
+  }
+
+  @Get('limited')
+  @DistributedLock('order:7', { maxHold: TTL / 2 })
+  limited(): Promise<void> {
+    return gate.pass();
+  }
+
+  @Get('background')
+  @UseInterceptors(LockInterceptor)
+  background(): void {
+    void this.payments.charge();
+  }
+}
+
+@WebSocketGateway()
+class Gateway {
+  @SubscribeMessage('pay')
+  @DistributedLock('order:7', { wait: 0 })
+  async pay(): Promise<void> {}
+}
+
+async function start({ adapter, open }: Platform, interceptors: readonly NestInterceptor[]) {
+  const [clock, log] = [manualClock(), new ErrorLog()];
+  const store = testLocks({ clock });
+  gate = new Gate();
+  const module = await Test.createTestingModule({
+    imports: [
+      LockModule.forRoot({ ...store.options, ttl: TTL, wait: TTL }),
+      IdempotencyModule.forRoot({ records: memoryRecords({ clock }), clock, lockTtl: TTL, wait: TTL }),
+    ],
+    controllers: [Orders],
+    providers: [Payments, Gateway],
+  })
+    .setLogger(log)
+    .compile();
+  app = module.createNestApplication(adapter() as never, { logger: log });
+  app.useWebSocketAdapter(new IoAdapter(app)).useGlobalInterceptors(...interceptors);
+  const url = await listen(app);
+  log.warnings.length = 0;
+  const hangs = () => log.warnings.filter((line) => line.includes('still holds'));
+  return { clock, store, url, warnings: log.warnings, hangs, get: (path: string) => open(url, path) };
+}
+
+afterEach(async () => {
+  gate.open();
+  await nextTurn();
+  await app.close();
+});
+
+const warningOf = (path: string) =>
+  expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* put a timeout inside`));
+
+describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
+  describe.each(['locked', 'observable', 'idempotent', 'service', 'intercepted'])('the work of /%s', (path) => {
+    it.each([
+      ['a timeout', [timeout]],
+      ['a timeout that does not unsubscribe from it', [timeout, awaiting]],
+      ['a disconnect', []],
+    ])('is reported once, a lease time after %s', async (_, interceptors) => {
+      const { clock, hangs, get } = await start(platform, interceptors);
+      const disconnected = watchDisconnects(app);
+      const { answer, leave } = get(path);
+      await gate.reached;
+      await clock.advance(3 * TTL);
+      if (interceptors.length === 0) leave();
+      else {
+        timeouts.next();
+        expect((await answer).status).toBe(408);
+      }
+      await disconnected();
+
+      await clock.advance(TTL - 1);
+      expect(hangs()).toEqual([]);
+      await clock.advance(TTL / 5);
+      expect(hangs()).toEqual([warningOf(path)]);
+      await clock.advance(10 * TTL);
+      expect(hangs()).toHaveLength(1);
+    });
+
+    it('is not reported if it ends within that time', async () => {
+      const { clock, hangs, get } = await start(platform, [timeout]);
+      const { answer } = get(path);
+      await gate.reached;
+      timeouts.next();
+      await answer;
+      await clock.advance(TTL / 2);
+      gate.open();
+      await nextTurn();
+      await clock.advance(10 * TTL);
+      expect(hangs()).toEqual([]);
+    });
+  });
+
+  it.each([
+    ['has lost its lock to maxHold', 'limited'],
+    ['a successful request has left in the background', 'background'],
+  ])('does not report work that %s', async (_, path) => {
+    const { clock, warnings, get } = await start(platform, [timeout]);
+    const { answer } = get(path);
+    await gate.reached;
+    await nextTurn();
+    timeouts.next();
+    await answer;
+    await clock.advance(10 * TTL);
+    expect(warnings).toEqual([]);
+  });
+
+  it.each(['locked', 'observable', 'service'])('logs one of many disconnected waiters of /%s', async (path) => {
+    const { clock, store, warnings, get } = await start(platform, []);
+    const { waiting } = keysOf(app);
+    const disconnected = watchDisconnects(app);
+    store.contend('order:7');
+    const requests = Array.from({ length: 50 }, () => get(path));
+    await until(async () => (await waiting('order:7')) === requests.length);
+    for (const { leave } of requests) leave();
+    await disconnected();
+    await clock.advance(TTL);
+    await until(async () => (await waiting('order:7')) === 0);
+    await nextTurn();
+    expect(warnings).toEqual([expect.stringContaining('failed after its caller had gone')]);
+  });
+});
+
+it('logs one of many messages that a gateway refuses', async () => {
+  const { store, url, warnings } = await start(platforms[0]![1], []);
+  store.contend('order:7');
+  const client = io(url, { transports: ['websocket'], reconnection: false });
+  let exceptions = 0;
+  client.on('exception', () => (exceptions += 1));
+  for (let message = 0; message < 50; message += 1) client.emit('pay', {});
+  await until(() => exceptions === 50);
+  client.disconnect();
+  expect(warnings).toEqual([expect.stringContaining('Gateway.pay could not handle a message')]);
+});
