@@ -79,9 +79,10 @@ async function start({ wait = 60_000, loader = { longs: String } as object } = {
     error ? { code: error.code, details: error.details } : reply;
   const call = (name: string) =>
     new Promise((resolve) => grpc.method('Orders', name)({ id: ID }, (...args) => resolve(resultOf(args[0], args[1]))));
-  const upload = (name: string) => {
+  const upload = (name: string, size: number) => {
     const metadata = new Metadata();
     metadata.set('name', name);
+    metadata.set('size', String(size));
     let respond!: (result: unknown) => void;
     const result = new Promise((resolve) => (respond = resolve));
     const stream = grpc.method('Files', 'Upload')(metadata, (error, reply) => respond(resultOf(error, reply)));
@@ -126,10 +127,10 @@ it("does not alter the handler's own exception", async () => {
 
 it('runs the uploads of a file one at a time, and loses no chunk that arrives during the wait', async () => {
   const { upload, store, waiting, free } = await start();
-  const first = upload('a');
+  const first = upload('a', 3);
   first.send(1);
   await until(() => store.held('file:a'));
-  const others = [upload('a'), upload('a')];
+  const others = [upload('a', 100_000), upload('a', 100_000)];
   for (const { send, stream } of others) {
     for (let chunk = 0; chunk < 100; chunk += 1) send(1_000);
     stream.end();
@@ -142,18 +143,18 @@ it('runs the uploads of a file one at a time, and loses no chunk that arrives du
   expect(await free('file:a')).toBe(true);
 });
 
-it('frees the key when a running and a waiting upload are cancelled', async () => {
-  const { upload, store, waiting, free } = await start();
-  const uploads = [upload('a'), upload('a')];
+it('fails a running and a waiting upload that are cancelled, and frees their key', async () => {
+  const { upload, log, waiting, free } = await start();
+  const uploads = [upload('a', 2), upload('a', 2)];
   for (const { send } of uploads) send(1);
   await until(async () => (await waiting('file:a')) === 1);
   for (const { stream } of uploads) stream.cancel();
-  await until(async () => store.taken.length === 2 && free('file:a'));
+  await until(async () => log.errors.length === 2 && free('file:a'));
 });
 
 it('refuses a contended upload, and one without a name', async () => {
   const { upload, store } = await start({ wait: 0 });
   store.contend('file:a');
-  expect(await upload('a').result).toEqual({ code: status.ABORTED, details: 'Locked' });
-  expect(await upload('').result).toMatchObject({ code: status.INTERNAL });
+  expect(await upload('a', 0).result).toEqual({ code: status.ABORTED, details: 'Locked' });
+  expect(await upload('', 0).result).toMatchObject({ code: status.INTERNAL });
 });
