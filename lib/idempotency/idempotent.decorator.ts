@@ -182,7 +182,6 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (isRoute && current.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
-    const served = CurrentRequest.served(isHandler);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
@@ -194,12 +193,13 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const watchedBody = (request: CurrentRequest) => (): Promise<unknown> => {
+    const watchedBody = (): Promise<unknown> => {
+      if (current === undefined) return body();
       const { settings } = runtime;
       const { lockTtl } = readCallOptions(settings, options, callSite);
-      return warnIfHung({ request, callSite, key: identity.key, clock: settings.clock, ttl: lockTtl }, body);
+      return warnIfHung({ request: current, callSite, key: identity.key, clock: settings.clock, ttl: lockTtl }, body);
     };
-    const call = { ...identity, options, callSite, execute: () => execute(served ? watchedBody(served) : body, probe) };
+    const call = { ...identity, options, callSite, execute: () => execute(watchedBody, probe) };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
     if (scope === undefined) return runtime.run(call);

@@ -1,6 +1,7 @@
 // What is logged about work whose caller has gone.
 import { afterEach, describe, expect, it } from '@jest/globals';
 import {
+  ConflictException,
   Controller,
   Get,
   Inject,
@@ -26,6 +27,7 @@ import { Gate, nextTurn, until } from '../support/time.js';
 const TTL = 10_000;
 
 let gate: Gate;
+let earlierStep: Gate;
 let app: INestApplication;
 
 const timeouts = new Subject<void>();
@@ -75,6 +77,19 @@ class Orders {
     return this.payments.charge();
   }
 
+  @Get('late')
+  @UseInterceptors(LockInterceptor)
+  async late(): Promise<void> {
+    await earlierStep.pass();
+    await this.payments.charge();
+  }
+
+  @Get('sold-out')
+  @DistributedLock('order:7')
+  async soldOut(): Promise<never> {
+    throw new ConflictException('Sold out');
+  }
+
   @Get('intercepted')
   @UseInterceptors(timeout)
   @DistributedLock('order:7')
@@ -105,7 +120,7 @@ class Gateway {
 async function start({ adapter, open }: Platform, interceptors: readonly NestInterceptor[]) {
   const [clock, log] = [manualClock(), new ErrorLog()];
   const store = testLocks({ clock });
-  gate = new Gate();
+  [gate, earlierStep] = [new Gate(), new Gate()];
   const module = await Test.createTestingModule({
     imports: [
       LockModule.forRoot({ ...store.options, ttl: TTL, wait: TTL }),
@@ -174,6 +189,18 @@ describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
     });
   });
 
+  it('reports a service that starts after the timeout', async () => {
+    const { clock, hangs, get } = await start(platform, [timeout]);
+    const { answer } = get('late');
+    await earlierStep.reached;
+    timeouts.next();
+    await answer;
+    earlierStep.open();
+    await gate.reached;
+    await clock.advance(TTL);
+    expect(hangs()).toEqual([warningOf('late')]);
+  });
+
   it.each([
     ['has lost its lock to maxHold', 'limited'],
     ['a successful request has left in the background', 'background'],
@@ -188,19 +215,34 @@ describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
     expect(warnings).toEqual([]);
   });
 
-  it.each(['locked', 'observable', 'service'])('logs one of many disconnected waiters of /%s', async (path) => {
-    const { clock, store, warnings, get } = await start(platform, []);
-    const { waiting } = keysOf(app);
-    const disconnected = watchDisconnects(app);
-    store.contend('order:7');
-    const requests = Array.from({ length: 50 }, () => get(path));
-    await until(async () => (await waiting('order:7')) === requests.length);
-    for (const { leave } of requests) leave();
-    await disconnected();
-    await clock.advance(TTL);
-    await until(async () => (await waiting('order:7')) === 0);
-    await nextTurn();
-    expect(warnings).toEqual([expect.stringContaining('failed after its caller had gone')]);
+  describe('logs one failure of many waiters', () => {
+    const FAILED = [expect.stringContaining('failed after its caller had gone')];
+
+    async function queue(path: string, interceptors: readonly NestInterceptor[]) {
+      const started = await start(platform, interceptors);
+      const disconnected = watchDisconnects(app);
+      const rival = started.store.contend('order:7');
+      const requests = Array.from({ length: 50 }, () => started.get(path));
+      await until(async () => (await keysOf(app).waiting('order:7')) === requests.length);
+      return { ...started, disconnected, rival, requests };
+    }
+
+    it.each(['locked', 'observable', 'service'])('that disconnect from /%s, and are refused', async (path) => {
+      const { clock, warnings, disconnected, requests } = await queue(path, []);
+      for (const { leave } of requests) leave();
+      await disconnected();
+      await clock.advance(TTL);
+      await nextTurn();
+      expect(warnings).toEqual(FAILED);
+    });
+
+    it('that time out, and then run and throw', async () => {
+      const { store, warnings, rival, requests } = await queue('sold-out', [timeout]);
+      timeouts.next();
+      rival.release();
+      await until(() => store.taken.length === requests.length);
+      expect(warnings).toEqual(FAILED);
+    });
   });
 });
 

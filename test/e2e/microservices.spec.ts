@@ -19,20 +19,21 @@ import {
   type MicroserviceOptions,
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
-import { firstValueFrom, throwError, type Observable } from 'rxjs';
+import { firstValueFrom, from, lastValueFrom, Observable, throwError, toArray } from 'rxjs';
 import {
   DistributedLock,
   LockInterceptor,
   LockService,
   type LockContendedError,
   type LockModuleOptions,
+  type LockStore,
 } from '../../lib/index.js';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { Gate, nextTurn, until } from '../support/time.js';
+import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 import { clientOf, type Client } from '../support/nest/rpc-client.js';
 
@@ -106,6 +107,23 @@ class Orders {
     return gatedStream(this.gate);
   }
 
+  @MessagePattern('nothing')
+  @DistributedLock('nothing')
+  nothing(): Observable<void> {
+    return from(nextTurn());
+  }
+
+  @MessagePattern('nothing from a service')
+  nothingFromService(): Observable<void> {
+    return this.nothing();
+  }
+
+  @MessagePattern('one value')
+  @DistributedLock('one value')
+  oneValue(): Observable<string> {
+    return from(Promise.resolve('ran'));
+  }
+
   @EventPattern('paid')
   @DistributedLock('paid:<0.id>', { wait: 0, onContended: 'skip', minHold: '1m' })
   async paid(@Payload() _order: { id: number }): Promise<void> {
@@ -135,6 +153,20 @@ const overRedis = async (): Promise<MicroserviceOptions> => ({
   transport: Transport.REDIS,
   options: { host: '127.0.0.1', port: redis.port },
 });
+
+function slowToRelease(): LockStore {
+  const store = memoryStore();
+  const acquire = store.acquire.bind(store);
+  store.acquire = async (request) => {
+    const result = await acquire(request);
+    if (result.acquired) {
+      const release = result.hold.release.bind(result.hold);
+      result.hold.release = () => elapse(20).then(release);
+    }
+    return result;
+  };
+  return store;
+}
 
 const log = new ErrorLog();
 
@@ -224,6 +256,22 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await completed;
     expect(values).toEqual([0, 1, 2]);
     expect(await free('stream')).toBe(true);
+  });
+
+  describe('with a store whose release takes time', () => {
+    beforeEach(async () => {
+      await stop();
+      await start({ store: slowToRelease() });
+    });
+
+    // If its completion comes in another packet, a client receives a value: on Nest 10 and 11, the packet's ID.
+    it.each(['nothing', 'nothing from a service'])('sends no value for "%s", as without a lock', async (pattern) => {
+      expect(await lastValueFrom(client.send(pattern, {}).pipe(toArray()))).toHaveLength(0);
+    });
+
+    it('sends the only value of an Observable after the release', async () => {
+      expect([await ask('one value'), await keysOf(app).free('one value')]).toEqual(['ran', true]);
+    });
   });
 
   it('runs an event once while its key is held, and skips the others silently', async () => {

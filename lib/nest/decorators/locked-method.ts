@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ExecutionContext } from '@nestjs/common';
-import { EMPTY, isObservable, Observable, of, takeWhile } from 'rxjs';
+import { EMPTY, isObservable, Observable, of, takeWhile, type Subscriber } from 'rxjs';
 import type { Lock, LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
@@ -81,7 +81,6 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   const endless = locked.endless || (routeHandler !== undefined && isEndless(routeHandler));
   // The module's default does not cancel the wait of a service, whose handler may have done a part of its work.
   const cancelsWait = locked.abortOnDisconnect ?? (ref.abortOnDisconnect && scope !== undefined);
-  const served = CurrentRequest.served(scope !== undefined);
   return {
     isHandler: scope !== undefined,
     isCancellable: cancelsWait || endless,
@@ -95,7 +94,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
         let hasRun = false as boolean;
         const run: LockBody<unknown> = (lock) => {
           hasRun = true;
-          return served ? runWatched(locked, runtime, served, lock, body) : body(lock);
+          return request ? runWatched(locked, runtime, request, lock, body) : body(lock);
         };
         const result = await runtime.withLock(keys, options, run, { signal, bodySignal, endless });
         const isSkipped = !hasRun && result === undefined;
@@ -202,8 +201,7 @@ export function lockedObservable(locked: LockedMethod): Method {
     // For a handler, LockInterceptor has already waited for the step in flight when it unsubscribes.
     const endsAtOnce = locked.endless || call.isHandler;
     return new Observable((subscriber) => {
-      // Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source.
-      const outside = new AsyncResource('LockSubscriber');
+      const emitter = new Emitter(subscriber, call);
       const unsubscribed = new AbortController();
       if (call.isCancellable) subscriber.add(() => unsubscribed.abort(new RequestAbandoned('the subscriber has left')));
       const body = () =>
@@ -212,22 +210,62 @@ export function lockedObservable(locked: LockedMethod): Method {
             resolve(RAN);
             return;
           }
-          const emit = (value: unknown): boolean => {
-            outside.runInAsyncScope(() => subscriber.next(value));
-            return !subscriber.closed;
-          };
           const subscription = run()
-            .pipe(takeWhile(emit))
-            .subscribe({ error: reject, complete: () => resolve(RAN) });
+            .pipe(takeWhile((value) => emitter.next(value)))
+            .subscribe({ error: reject, complete: () => emitter.onSourceCompleted() });
           subscription.add(() => resolve(RAN));
           if (endsAtOnce) subscriber.add(subscription);
         });
       call.withLock(body, unsubscribed.signal).then(
-        (result) => (result === RAN ? subscriber.complete() : fallbackStream(result, call).subscribe(subscriber)),
+        (result) => {
+          emitter.flush();
+          (result === RAN ? EMPTY : fallbackStream(result, call)).subscribe(subscriber);
+        },
         (error: unknown) => (subscriber.closed ? call.logUndelivered(error) : subscriber.error(error)),
       );
     });
   };
+}
+
+/**
+ * Passes the values of a locked Observable on to its subscriber.
+ *
+ * A microservice sends a final `undefined` as a value unless the completion follows at once. A service completes only
+ * after its release, so that value is held back until then. For a handler, `LockInterceptor` holds back the last value.
+ */
+class Emitter {
+  /** Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source. */
+  readonly #outside = new AsyncResource('LockSubscriber');
+  #isHoldingBack = false;
+  #hasSourceCompleted = false;
+
+  constructor(
+    private readonly subscriber: Subscriber<unknown>,
+    private readonly call: LockedCall,
+  ) {}
+
+  /** @returns whether the subscriber is still there */
+  next(value: unknown): boolean {
+    this.flush();
+    this.#isHoldingBack = value === undefined && !this.call.isHandler;
+    if (this.#isHoldingBack) queueMicrotask(() => this.#hasSourceCompleted || this.flush());
+    else this.#emit(value);
+    return !this.subscriber.closed;
+  }
+
+  onSourceCompleted(): void {
+    this.#hasSourceCompleted = true;
+  }
+
+  flush(): void {
+    if (!this.#isHoldingBack) return;
+    this.#isHoldingBack = false;
+    this.#emit(undefined);
+  }
+
+  #emit(value: unknown): void {
+    this.#outside.runInAsyncScope(() => this.subscriber.next(value));
+  }
 }
 
 /** Converts the result of `onContended`. A skipped handler emits `undefined`, because Nest waits for a value. */

@@ -25,15 +25,6 @@ export class CurrentRequest {
     return requests.get();
   }
 
-  /**
-   * Returns the request for which a call is made. Any method but the handler may be called in the async context of one
-   * that ended long ago.
-   */
-  static served(isHandler: boolean): CurrentRequest | undefined {
-    const request = requests.get();
-    return isHandler || request?.hasEnded === false ? request : undefined;
-  }
-
   /** The handler, if the request is for an HTTP route. */
   get routeHandler(): object | undefined {
     return httpResponseOf(this.context) && this.context.getHandler();

@@ -89,20 +89,15 @@ export function logUndelivered(owner: object, name: string, error: unknown): voi
 const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
 
 /**
- * Logs the failure of a call. Contention and outages are throttled, because they fail all waiters of a key together. A
- * shutdown is not, because no later line would count the calls that it has dropped.
+ * Logs the failure of a call, with a throttle for each class of error: the waiters of one key tend to fail together.
  *
  * @param owner the object that keeps the throttle, so that the applications of a process do not silence each other
  */
 function warnOfFailure(owner: object, what: string, error: unknown): void {
-  const line = (): string => printable(`${what}: ${detailOf(error)}`);
-  if (!isLockException(error) || error.code === LockErrorCode.Shutdown) {
-    logger.warn(line());
-    return;
-  }
-  const warn = throttledWarnings.get(owner) ?? throttledLog((text) => logger.warn(text));
+  const warn = throttledWarnings.get(owner) ?? throttledLog((line) => logger.warn(printable(line)));
   throttledWarnings.set(owner, warn);
-  warn(`${what} with ${error.code}`, line);
+  const { constructor } = Object(error) as Partial<object>;
+  warn(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
 }
 
 /**

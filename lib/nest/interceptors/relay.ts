@@ -68,7 +68,8 @@ export class Relay {
     // A lazy query runs once for each call of its `then()`, so it is converted only here.
     this.#promise = isThenable(value) ? Promise.resolve(value) : undefined;
     this.#pending = { value: this.#promise ?? value };
-    queueMicrotask(() => this.#hasEnded || this.#flush());
+    // The completion of a locked method follows through promises, all of which settle before this tick.
+    queueMicrotask(() => process.nextTick(() => this.#hasEnded || this.#flush()));
   }
 
   #complete(): void {

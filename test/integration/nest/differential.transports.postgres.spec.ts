@@ -298,16 +298,20 @@ describe.each([
 });
 
 describe('an application whose key stays locked', () => {
-  it.each(HANDLERS)('logs each edit that it drops after a %s client has gone: %s', async (transport, handler) => {
-    const { app, log, sendAndDisconnect } = await start([lock], { shutdownTimeout: 0 });
-    await app.get(LockService).acquire('document');
-    await sendAndDisconnect(transport, handler);
-    await until(async () => (await keysOf(app).waiting('document')) === IDS.length);
-    await app.close();
-    await until(
-      () => log.warnings.filter((line) => /the call for "document" was ended/.test(line)).length === IDS.length,
-    );
-  });
+  it.each(HANDLERS)(
+    'logs and counts the edits that it drops after a %s client has gone: %s',
+    async (transport, handler) => {
+      const { app, log, sendAndDisconnect } = await start([lock], { shutdownTimeout: 0 });
+      await app.get(LockService).acquire('document');
+      await sendAndDisconnect(transport, handler);
+      await until(async () => (await keysOf(app).waiting('document')) === IDS.length);
+      await app.close();
+      expect(log.warnings).toContainEqual(
+        expect.stringContaining(`The shutdown refused ${IDS.length} waiting call(s)`),
+      );
+      await until(() => log.warnings.some((line) => line.includes('the call for "document" was ended')));
+    },
+  );
 
   it.each(HANDLERS.filter(([, handler]) => handler !== 'service-stream'))(
     'cancels the edits of a %s client with abortOnDisconnect: %s',

@@ -505,7 +505,9 @@ describe.each<[string, readonly Cell[], Type<object>, NestInterceptor[]]>([
     store.available();
 
     const { result } = outcome;
-    expect(received).toEqual(typeof result === 'string' ? caller.receives[result] : { values: result ? [result] : [] });
+    expect(received).toStrictEqual(
+      typeof result === 'string' ? caller.receives[result] : { values: result ? [result] : [] },
+    );
     const expectedRuns = outcome.runs === 0 || (outcome.leaves && caller.isEndless) ? [] : [name];
     await until(async () => runs.length >= expectedRuns.length && (await waiting(name)) === 0 && free(name), 5_000);
     expect(runs).toEqual(expectedRuns);
