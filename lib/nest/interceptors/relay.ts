@@ -68,7 +68,7 @@ export class Relay {
     // A lazy query runs once for each call of its `then()`, so it is converted only here.
     this.#promise = isThenable(value) ? Promise.resolve(value) : undefined;
     this.#pending = { value: this.#promise ?? value };
-    // The completion of a locked method follows through promises, all of which settle before this tick.
+    // A locked method completes several microtasks after its last value. This tick comes after all of them.
     queueMicrotask(() => process.nextTick(() => this.#hasEnded || this.#flush()));
   }
 
