@@ -96,7 +96,7 @@ const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>()
 function warnOfFailure(owner: object, what: string, error: unknown): void {
   const warn = throttledWarnings.get(owner) ?? throttledLog((line) => logger.warn(printable(line)));
   throttledWarnings.set(owner, warn);
-  const { constructor } = Object(error) as Partial<object>;
+  const { constructor } = Object(error) as { constructor?: { name: string } };
   warn(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
 }
 
