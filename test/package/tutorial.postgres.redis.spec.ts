@@ -137,7 +137,8 @@ async function restartShop(): Promise<string> {
 /** Expects the output to have each documented line as often as it is shown. Concurrent commands print in any order. */
 function expectLines(output: string, documented: string): void {
   const expected = documented.trim().split('\n');
-  const lines = stripVTControlCharacters(output).split('\n');
+  // curl writes a body and its newline separately, so two concurrent bodies can share a line.
+  const lines = stripVTControlCharacters(output).split(/\n|(?<=\})(?=\{)/);
   const found = lines.flatMap((line) => expected.find((shown) => outputPattern(shown).test(line.trim())) ?? []);
   expect({ output, lines: found.sort() }).toEqual({ output, lines: expected.sort() });
 }
