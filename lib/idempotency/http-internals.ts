@@ -57,9 +57,6 @@ const STREAM = Symbol('stream');
 
 const rawOf = (response: HttpResponse): NodeResponse => ('raw' in response ? response.raw : response);
 
-export const hasSentError = (response: HttpResponse): boolean =>
-  rawOf(response).headersSent && response.statusCode >= 400;
-
 export function whenClosed(response: HttpResponse, listener: () => void): void {
   const raw = rawOf(response);
   if (raw.destroyed === true || raw.stream?.destroyed === true) listener();

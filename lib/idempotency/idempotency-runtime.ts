@@ -50,7 +50,8 @@ export interface IdempotentCall extends CallIdentity {
   readonly options: IdempotencyOptions;
   /** The call site that error messages name: `run()`, or the decorator and its method. */
   readonly callSite: string;
-  readonly execute: () => Promise<Execution>;
+  /** Runs the callback. It receives the lease time in ms, with the module's default applied. */
+  readonly execute: (lockTtl: number) => Promise<Execution>;
 }
 
 /** No key of `run()` can start like that of an operation, because `checkKey()` takes the prefix for a placeholder. */
@@ -160,7 +161,7 @@ export class IdempotencyRuntime {
     this.leases.add(lease);
     return {
       kind: 'acquired',
-      execute,
+      execute: () => execute(lockTtl),
       shouldRecord: (outcome, byDefault) => {
         try {
           return storeIf ? storeIf(outcome) : byDefault;

@@ -24,7 +24,7 @@ import { show } from '../utils/show.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
-import { checkCallOptions, readCallOptions, type IdempotencyOptions } from './idempotency-options.js';
+import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntimeRef,
@@ -193,13 +193,16 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const watchedBody = (): Promise<unknown> => {
-      if (current === undefined) return body();
-      const { settings } = runtime;
-      const { lockTtl } = readCallOptions(settings, options, callSite);
-      return warnIfHung({ request: current, callSite, key: identity.key, clock: settings.clock, ttl: lockTtl }, body);
+    const watchedBody = (ttl: number): Promise<unknown> =>
+      current
+        ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ttl }, body)
+        : body();
+    const call: IdempotentCall = {
+      ...identity,
+      options,
+      callSite,
+      execute: (lockTtl) => execute(() => watchedBody(lockTtl), probe),
     };
-    const call = { ...identity, options, callSite, execute: () => execute(watchedBody, probe) };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
     if (scope === undefined) return runtime.run(call);
@@ -214,7 +217,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
 function unlessFailed(call: IdempotentCall, request: CurrentRequest): IdempotentCall {
   if (isEventHandler(request.context.getHandler())) return call;
   const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
-  return { ...call, execute: () => (request.hasFailed ? Promise.resolve(skipped()) : call.execute()) };
+  return { ...call, execute: (lockTtl) => (request.hasFailed ? Promise.resolve(skipped()) : call.execute(lockTtl)) };
 }
 
 /** Returns the execution context of a route, unless its handler is calling itself. */

@@ -2,9 +2,10 @@
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
+import { hasSentError } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { WakeSignal } from '../utils/wake-signal.js';
-import { hasSentError, observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
+import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
   execute,
@@ -106,7 +107,7 @@ async function replayOrExecute(
   }
   if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
   // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
-  if (request.hasEnded || hasSentError(response)) {
+  if (request.hasEnded || hasSentError(request.context)) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await found.release();
     throw new RequestAbandoned();

@@ -31,11 +31,12 @@ export function parametersOf(method: AnyFunction, callSite: string): Parameters 
  * takes a rest parameter or reads `arguments`, and a Proxy has no source.
  */
 export function declaredParameters(method: AnyFunction): { readonly names: string[][]; readonly isComplete: boolean } {
-  const params = parseFunction(method)?.params;
-  const positional = params?.filter(({ type }) => type !== 'RestElement') ?? [];
+  const parsed = parseFunction(method);
+  if (parsed === undefined) return { names: [], isComplete: false };
+  const positional = parsed.params.filter(({ type }) => type !== 'RestElement');
   return {
     names: positional.map((pattern, index) => namesIn(pattern, 'computed', [index, '']).map(([name]) => name)),
-    isComplete: positional.length === params?.length && !namesUsedBy(method).has('arguments'),
+    isComplete: positional.length === parsed.params.length && !variablesIn(parsed.body).includes('arguments'),
   };
 }
 

@@ -19,8 +19,8 @@ import { streamShapeOf, type Method } from '../method-decorator.js';
 /** The first argument of a decorated method's `onContended` function. */
 export interface ContendedCall extends ContendedInfo {
   /**
-   * The execution context of the current handler, if `LockInterceptor` wraps it. A locked route or resolver always has
-   * the interceptor. Bind it to any other handler, including a locked one of a gateway or a microservice.
+   * The execution context of the current handler, if `LockInterceptor` wraps it. A locked route, resolver or gRPC
+   * method always has the interceptor. Bind it to any other handler, even if that is locked.
    */
   readonly context: ExecutionContext | undefined;
 }
@@ -213,6 +213,7 @@ export function lockedObservable(locked: LockedMethod): Method {
           const subscription = run()
             .pipe(takeWhile((value) => emitter.next(value)))
             .subscribe({ error: reject, complete: () => emitter.onSourceCompleted() });
+          // Runs on completion too.
           subscription.add(() => resolve(RAN));
           if (endsAtOnce) subscriber.add(subscription);
         });

@@ -24,15 +24,15 @@ export function nameOf(context: ExecutionContext): string {
 /**
  * Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is.
  *
- * @param owner see {@link warnOfFailure}
+ * @param source see {@link warnOfFailure}
  */
-export async function exceptionFor(owner: object, context: ExecutionContext, error: unknown): Promise<unknown> {
+export async function exceptionFor(source: object, context: ExecutionContext, error: unknown): Promise<unknown> {
   if (!isLockException(error)) return error;
   const transport = context.getType();
   if (transport === 'ws' || transport === 'rpc')
-    return messageExceptionFor(owner, { transport, method: context.getHandler(), name: nameOf(context) }, error);
+    return messageExceptionFor(source, { transport, method: context.getHandler(), name: nameOf(context) }, error);
 
-  if (isClientGone(context)) logUndelivered(owner, nameOf(context), error);
+  if (isClientGone(context)) logUndelivered(source, nameOf(context), error);
   const response = httpResponseOf(context);
   if (response?.headersSent === false && error.retryAfter !== undefined)
     response.setHeader('Retry-After', String(error.retryAfter));
@@ -45,7 +45,7 @@ export async function exceptionFor(owner: object, context: ExecutionContext, err
  * it, and the sender may not await a reply.
  */
 export async function messageExceptionFor(
-  owner: object,
+  source: object,
   { transport, method, name }: MessageHandler,
   error: unknown,
 ): Promise<unknown> {
@@ -54,7 +54,7 @@ export async function messageExceptionFor(
     logger.error(error);
     return error;
   }
-  warnOfFailure(owner, `${name} could not handle a message`, error);
+  warnOfFailure(source, `${name} could not handle a message`, error);
   const TransportException = await exceptionClassOf(transport);
   if (TransportException === undefined) return error;
   const { message, extensions } = error;
@@ -80,10 +80,10 @@ async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: o
 }
 
 /** Logs the error of a call whose caller has gone, unless it is the cancellation that the application asked for. */
-export function logUndelivered(owner: object, name: string, error: unknown): void {
+export function logUndelivered(source: object, name: string, error: unknown): void {
   const { cause } = Object(error) as { cause?: unknown };
   if (error instanceof RequestAbandoned || cause instanceof RequestAbandoned) return;
-  warnOfFailure(owner, `${name} failed after its caller had gone`, error);
+  warnOfFailure(source, `${name} failed after its caller had gone`, error);
 }
 
 const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
@@ -91,11 +91,12 @@ const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>()
 /**
  * Logs the failure of a call, with a throttle for each class of error: the waiters of one key tend to fail together.
  *
- * @param owner the object that keeps the throttle, so that the applications of a process do not silence each other
+ * @param source the interceptor, module or handler that logs. Each has a throttle of its own, so that the applications
+ *   of a process do not silence each other
  */
-function warnOfFailure(owner: object, what: string, error: unknown): void {
-  const warn = throttledWarnings.get(owner) ?? throttledLog((line) => logger.warn(printable(line)));
-  throttledWarnings.set(owner, warn);
+function warnOfFailure(source: object, what: string, error: unknown): void {
+  const warn = throttledWarnings.get(source) ?? throttledLog((line) => logger.warn(printable(line)));
+  throttledWarnings.set(source, warn);
   const { constructor } = Object(error) as { constructor?: { name: string } };
   warn(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
 }

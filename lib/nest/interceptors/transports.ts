@@ -57,11 +57,15 @@ function grpcCallOf(context: ExecutionContext): (EventEmitter & { readonly cance
   return context.getType() === 'rpc' && isGrpcHandler(context.getHandler()) ? context.getArgByIndex(2) : undefined;
 }
 
+/** Whether an HTTP request has been sent a response with an error status. */
+export function hasSentError(context: ExecutionContext): boolean {
+  const response = httpResponseOf(context);
+  return response !== undefined && response.headersSent && response.statusCode >= 400;
+}
+
 /** Whether the transport shows that the client has received an error, has disconnected or has cancelled its call. */
 export function hasClientGivenUp(context: ExecutionContext): boolean {
-  const response = httpResponseOf(context);
-  const hasSentError = response !== undefined && response.headersSent && response.statusCode >= 400;
-  return hasSentError || isClientGone(context) || grpcCallOf(context)?.cancelled === true;
+  return hasSentError(context) || isClientGone(context) || grpcCallOf(context)?.cancelled === true;
 }
 
 /** An HTTP/1 or HTTP/2 response, or a socket. It emits `close` when the client disconnects. */
