@@ -1,5 +1,5 @@
 import { Injectable, Module, type INestApplication } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { NestFactory, type AbstractHttpAdapter } from '@nestjs/core';
 import type { AddressInfo } from 'node:net';
 import {
   DistributedLock,
@@ -44,7 +44,7 @@ export class InspectedApp {
     private readonly store: LockStore,
   ) {}
 
-  static async start(adapter: object, store: LockStore, options: LockInspectorOptions = {}): Promise<InspectedApp> {
+  static async start(adapter: AbstractHttpAdapter, store: LockStore, options: LockInspectorOptions = {}): Promise<InspectedApp> {
     @Module({
       imports: [
         LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }),
@@ -53,7 +53,7 @@ export class InspectedApp {
       providers: [Shop],
     })
     class AppModule {}
-    const app = await NestFactory.create(AppModule, adapter as never, { logger: false });
+    const app = await NestFactory.create(AppModule, adapter, { logger: false });
     await app.listen(0, '127.0.0.1');
     return new InspectedApp(
       app,

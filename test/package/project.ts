@@ -23,10 +23,11 @@ export const OPTIONAL_PEERS = Object.keys(manifest.peerDependenciesMeta);
 export const NEST_MAJORS = [10, 11, 12] as const;
 export type NestMajor = (typeof NEST_MAJORS)[number];
 
+/** `core` is also the version of `@nestjs/common`, `@nestjs/testing` and `@nestjs/platform-express`. */
 export const NEST_VERSIONS = {
-  10: { core: '10.4.22', testing: '10.4.22', schedule: '4.1.2' },
-  11: { core: '11.2.10', testing: '11.2.6', schedule: '6.0.1' },
-  12: { core: '12.5.1', testing: '12.1.1', schedule: '12.0.2' },
+  10: { core: '10.4.22', schedule: '4.1.2' },
+  11: { core: '11.2.14', schedule: '6.1.3' },
+  12: { core: '12.6.3', schedule: '12.0.4' },
 };
 
 /** Returns `name@version` for the version that this repository has installed. */

@@ -41,8 +41,8 @@ beforeAll(async () => {
   const binaries = NODE_MAJORS.map((node) => `node-${node}@npm:${NODE_PACKAGE}@${node}`);
   await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...binaries]);
   for (const nest of NEST_MAJORS) {
-    const { core, testing, schedule } = NEST_VERSIONS[nest];
-    const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${testing}`, `@nestjs/schedule@${schedule}`];
+    const { core, schedule } = NEST_VERSIONS[nest];
+    const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${core}`, `@nestjs/schedule@${schedule}`];
     await sandbox.createProject(nest, packages, { resolvePeers: true });
   }
 });

@@ -117,7 +117,7 @@ function refuseKeyPrefix(client: object | undefined): void {
   if (keyPrefix === undefined) {
     throw optionError(
       SHAPE.callSite,
-      'waitReplicas needs the keyPrefix of a cluster client, which cannot be read in this version of node-redis. Use the tested version, 6.3',
+      'waitReplicas needs the keyPrefix of a cluster client, which cannot be read in this version of node-redis. Use the tested version, 6.4',
     );
   }
   if (!keyPrefix) return;

@@ -1,7 +1,7 @@
 // The members of mysql2 that it does not document. docs/reference/private-apis.md says what happens without each.
 import { driverClass } from '../pool/pool-template.js';
 
-export const TESTED_VERSIONS = 'mysql2 3.24';
+export const TESTED_VERSIONS = 'mysql2 3.27';
 
 type Options = Readonly<Record<string, unknown>>;
 
