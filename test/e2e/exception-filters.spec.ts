@@ -278,7 +278,7 @@ async function overGraphql(): Promise<unknown> {
 
 const LOCKED = { statusCode: 423, message: 'Locked' };
 const LOCKED_MESSAGE = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
-const LOCKED_FIELD = { message: 'Locked', extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 } };
+const LOCKED_FIELD = { message: 'Locked', extensions: { status: 423, retryAfter: 1 } };
 
 describe.each(platforms.slice(0, 2))('%s', (_name, { adapter }) => {
   it.each(['pay', 'guarded', 'middleware', 'checkout'])('responds to /%s with 423', async (path) => {

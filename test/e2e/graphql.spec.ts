@@ -149,7 +149,7 @@ describe.each([
     const held = await locks.acquire('order:7');
     const answer = await ask('mutation { pay(id: 7) { id } }');
     expect(answer.errors).toMatchObject([
-      { message: 'Locked', path: ['pay'], extensions: { code: 'LOCK_CONTENDED', retryAfter: 1 } },
+      { message: 'Locked', path: ['pay'], extensions: { status: 423, retryAfter: 1 } },
     ]);
     expect(JSON.stringify(answer)).not.toMatch(/order:7|holder-1/);
     // Contention is routine, so it is not logged.
@@ -163,7 +163,7 @@ describe.each([
     const answer = await ask('{ order(id: 7) { id total } }');
     expect(answer).toMatchObject({
       data: { order: { id: 7, total: null } },
-      errors: [{ message: 'Locked', path: ['order', 'total'], extensions: { code: 'LOCK_CONTENDED' } }],
+      errors: [{ message: 'Locked', path: ['order', 'total'], extensions: { status: 423 } }],
     });
   });
 

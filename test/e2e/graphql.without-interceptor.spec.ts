@@ -75,7 +75,11 @@ it('holds the lock of a subscription from its first value to its end', async () 
   const { free } = keysOf(app);
   const { schema } = app.get(GraphQLSchemaHost);
   const ask = async () =>
-    (await subscribe({ schema, document: parse('subscription { ticks }') })) as AsyncGenerator<ExecutionResult>;
+    (await subscribe({
+      schema,
+      document: parse('subscription { ticks }'),
+      contextValue: {},
+    })) as AsyncGenerator<ExecutionResult>;
 
   const seen: unknown[] = [];
   for await (const { data } of await ask()) seen.push([data?.['ticks'], await free('ticks')]);

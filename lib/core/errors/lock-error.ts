@@ -59,7 +59,7 @@ export abstract class LockException extends HttpException implements LockError {
     detail: string,
     { key, cause }: { readonly key?: string | undefined; readonly cause?: unknown } = {},
   ) {
-    // With an object as the response, Nest's Apollo driver would replace the code in `extensions`.
+    // With an object as the response, even @nestjs/apollo before 14.2 would replace the code in `extensions`.
     super(message, status);
     this.key = key;
     // Not enumerable, because the stack already shows it.

@@ -444,6 +444,8 @@ describe.each<[string, readonly Cell[], Type<object>, NestInterceptor[]]>([
     const graphql = GraphQLModule.forRoot<ApolloDriverConfig>({
       driver: ApolloDriver,
       autoSchemaFile: true,
+      // Keeps the codes of the errors.
+      autoTransformHttpErrors: false,
       subscriptions: { 'graphql-ws': true },
     });
     const module = await Test.createTestingModule({
