@@ -239,7 +239,8 @@ describe('notifications that fail', () => {
     await dying.close();
     // A crash leaves the entry behind. Its reservation would last for ever.
     await admin.send('LPUSH', name, newOwner() + entry.slice(32));
-    const expiry = Number(entry.split(':')[2]);
+    // An entry lasts for five poll intervals, and the last poll may have renewed it after it was read.
+    const expiry = Date.now() + 5 * 20;
     await until(() => Date.now() > expiry);
     await hold.release();
     await granted;
