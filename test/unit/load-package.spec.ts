@@ -9,7 +9,7 @@ import { ownPool as mysqlPool } from '../../lib/stores/sql/mysql/mysql-driver.js
 import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-driver.js';
 import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
 
-const etcd = { hosts: ['localhost:2379'], auth: undefined, credentials: undefined, options: {} };
+const etcd = { hosts: ['localhost:2379'], credentials: undefined, options: {} };
 
 /** Each case: the feature, its package, the error when that is missing, and a call that loads it. */
 const uses: [callSite: string, name: string, advice: RegExp, use: (library: OptionalPackage) => Promise<unknown>][] = [
@@ -34,7 +34,7 @@ const uses: [callSite: string, name: string, advice: RegExp, use: (library: Opti
   ['mysqlStore', 'mysql2', /Install mysql2, or pass a pool/, (library) => mysqlPool({}, library)],
   // Named explicitly, so that Node's built-in driver is not used instead.
   ['sqliteStore', 'better-sqlite3', /install better-sqlite3/, (library) => loadDriver('better-sqlite3', library)],
-  ['etcdStore', 'etcd3', /Install etcd3, or pass a client/, (library) => ownClients(etcd, 1_000, library)],
+  ['etcdStore', 'etcd3', /Install etcd3, or pass a client/, (library) => ownClients(etcd, library)],
   [
     'zookeeperStore',
     'node-zookeeper-client',

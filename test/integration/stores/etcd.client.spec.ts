@@ -113,6 +113,15 @@ describe('a supplied client', () => {
   }, 40_000);
 });
 
+it('an idle connection is closed before a NAT gateway would forget it', async () => {
+  const proxy = await TcpProxy.start(portOf(backend));
+  ends.push(() => proxy.stop());
+  const store = await open({ hosts: `http://127.0.0.1:${proxy.port}` });
+  expect(proxy.connections).toBe(1);
+  await until(() => proxy.connections === 0, 75_000);
+  expect(await (await take(store, key)).release()).toBe(true);
+}, 90_000);
+
 describe('open()', () => {
   const opened = (hosts: string | string[]) => failureOf(open({ hosts, connectTimeout: '1500ms' }));
 

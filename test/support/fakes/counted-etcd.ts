@@ -35,6 +35,10 @@ export class CountedEtcd implements RawClient {
     return this.client.leaseClient;
   }
 
+  get auth(): RawClient['auth'] {
+    return this.client.auth;
+  }
+
   get maintenance(): RawClient['maintenance'] {
     return this.client.maintenance;
   }

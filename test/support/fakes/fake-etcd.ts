@@ -54,6 +54,10 @@ export class FakeEtcd implements RawClient {
     watch: () => Promise.reject(new Error('14 UNAVAILABLE: there are no watches here')),
   };
 
+  readonly auth: RawClient['auth'] = {
+    authenticate: () => Promise.reject(new Error('9 FAILED_PRECONDITION: etcdserver: authentication is not enabled')),
+  };
+
   readonly maintenance: RawClient['maintenance'] = { status: async () => ({ version: '3.5.13' }) };
 
   close(): void {

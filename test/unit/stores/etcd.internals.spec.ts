@@ -25,7 +25,7 @@ it('refuses and closes its own client if the installed etcd3 lacks a private mem
     override close = close;
   }
   const library = { name: 'etcd3', exports: 'Etcd3', load: async () => ({ names: { Etcd3 } }) };
-  const create = await ownClients({ auth: undefined, credentials: undefined, options: {} }, 1_000, library);
+  const create = await ownClients({ credentials: undefined, options: {} }, library);
   expect(() => create('localhost:2379')).toThrow(refusal('watchClient.watch()'));
   expect(close).toHaveBeenCalled();
 });

@@ -2,6 +2,8 @@ import { LockOptionsError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
+import { isStaleLogin, StaleLoginError } from './etcd-errors.js';
+import { EtcdLogin } from './etcd-login.js';
 import type { EtcdSettings } from './etcd-options.js';
 import { EtcdRpc, internalsProblem, type EtcdCall, type EtcdCallOptions } from './etcd3-internals.js';
 
@@ -20,8 +22,25 @@ const ONCE = { execute: async <T>(work: () => T | Promise<T>): Promise<T> => wor
 interface Invocation {
   readonly call: EtcdCall;
   readonly callOptions: EtcdCallOptions;
+  readonly metadata: { set(name: string, value: string): void };
+  /** Absent for a stream. */
+  readonly callback?: ((error: Error | null, reply?: unknown) => void) | undefined;
 }
 type Transform = (invocation: Invocation) => Invocation;
+
+/** Sends a request to a member. */
+export type Send<T> = (rpc: EtcdRpc, options: EtcdCallOptions) => Promise<T>;
+
+/** Requests an auth token from a member. */
+type Authenticate = (rpc: EtcdRpc) => Promise<string>;
+
+interface Member {
+  readonly rpc: EtcdRpc;
+  readonly login: EtcdLogin | undefined;
+}
+
+/** The time without a call after which a connection is closed. NAT gateways forget one after as little as 4 minutes. */
+const IDLE_TIMEOUT_MS = 30_000;
 
 const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
   try {
@@ -39,12 +58,13 @@ export class EtcdEndpoints {
   onMove: (() => void) | undefined;
   /** The hosts, for messages. */
   readonly address: string;
-  readonly #clients = new Map<string, EtcdRpc>();
+  readonly #members = new Map<string, Member>();
   #index: number;
 
   private constructor(
     readonly hosts: readonly string[],
     private readonly make: (host: string) => EtcdClient,
+    private readonly authenticate: Authenticate | undefined,
     /** Whether the client is the user's. Such a client picks the member, retries by itself, and is never closed. */
     readonly given = false,
   ) {
@@ -53,22 +73,22 @@ export class EtcdEndpoints {
     this.#index = Math.floor(Math.random() * hosts.length);
   }
 
-  static own(hosts: readonly string[], make: (host: string) => EtcdClient): EtcdEndpoints {
-    return new EtcdEndpoints(hosts, make);
+  static own(hosts: readonly string[], make: (host: string) => EtcdClient, authenticate?: Authenticate): EtcdEndpoints {
+    return new EtcdEndpoints(hosts, make, authenticate);
   }
 
   static given(client: EtcdClient): EtcdEndpoints {
-    return new EtcdEndpoints(['the given client'], () => client, true);
+    return new EtcdEndpoints(['the given client'], () => client, undefined, true);
   }
 
   get current(): string {
     return this.hosts[this.#index] as string;
   }
 
-  rpcOf(host: string): EtcdRpc {
-    const rpc = this.#clients.get(host) ?? new EtcdRpc(this.make(host));
-    this.#clients.set(host, rpc);
-    return rpc;
+  /** Makes one attempt to send a request to `host`, after logging in if that is necessary. */
+  send<T>(host: string, send: Send<T>, options: EtcdCallOptions = {}): Promise<T> {
+    const { rpc, login } = this.#memberAt(host);
+    return login ? login.use((token) => send(rpc, { ...options, token })) : send(rpc, options);
   }
 
   /** Moves on to the next endpoint if `host` is still the current one. */
@@ -78,22 +98,33 @@ export class EtcdEndpoints {
     this.onMove?.();
   }
 
-  /** Closes the store's own clients. The next use creates a new client, which authenticates again. */
-  close(hosts = this.hosts): void {
-    for (const host of hosts) {
-      if (!this.given) this.#clients.get(host)?.close();
-      this.#clients.delete(host);
-    }
+  /** Closes the store's own clients. */
+  close(): void {
+    if (!this.given) for (const { rpc } of this.#members.values()) rpc.close();
+    this.#members.clear();
+  }
+
+  #memberAt(host: string): Member {
+    const known = this.#members.get(host);
+    if (known) return known;
+    const { authenticate } = this;
+    const rpc = new EtcdRpc(this.make(host));
+    const member = { rpc, login: authenticate && new EtcdLogin(() => authenticate(rpc)) };
+    this.#members.set(host, member);
+    return member;
   }
 }
 
-/**
- * Returns a factory of single-member clients. One client for all members would pick a random member for each call.
- * @param callTimeout the timeout of an authentication request, in ms
- */
+/** Returns the login for the `auth` option, or `undefined` without it. */
+export function authenticatorOf({ auth, commandTimeout }: EtcdSettings): Authenticate | undefined {
+  if (auth === undefined) return undefined;
+  const request = { name: auth.username, password: auth.password };
+  return async (rpc) => (await rpc.authenticate(request, { deadline: Date.now() + commandTimeout })).token;
+}
+
+/** Returns a factory of single-member clients. One client for all members would pick a random member for each call. */
 export async function ownClients(
-  { auth, credentials, options }: Pick<EtcdSettings, 'auth' | 'credentials' | 'options'>,
-  callTimeout: number,
+  { credentials, options }: Pick<EtcdSettings, 'credentials' | 'options'>,
   library: OptionalPackage = installed,
 ): Promise<(host: string) => EtcdClient> {
   const { Etcd3 } = await loadPackage<{ Etcd3: Etcd3Class }>(
@@ -107,16 +138,19 @@ export async function ownClients(
     // Detects a connection whose packets are dropped. etcd rejects pings that are less than 5 s apart.
     'grpc.keepalive_time_ms': 10_000,
     'grpc.keepalive_timeout_ms': 3_000,
+    // etcd also rejects pings without a call in flight, so an idle connection cannot be kept alive.
+    'grpc.client_idle_timeout_ms': IDLE_TIMEOUT_MS,
     'grpc.initial_reconnect_backoff_ms': 50,
     'grpc.max_reconnect_backoff_ms': 1_000,
     // The names of all entries of a session arrive in one message.
     'grpc.max_receive_message_length': -1,
     'grpc.enable_channelz': 0,
     ...given,
-    // etcd3 does not expose its calls, and the store needs them for cancellation.
     callInvocationTransformer: (invocation: Invocation): Invocation => {
+      // etcd3 does not expose its calls, and the store needs them for cancellation.
       invocation.callOptions.started?.(invocation.call);
-      return given?.callInvocationTransformer?.(invocation) ?? invocation;
+      const authorized = withToken(invocation);
+      return given?.callInvocationTransformer?.(authorized) ?? authorized;
     },
     // gRPC shares a connection between clients with equal options. A unique value keeps one store from closing
     // another's.
@@ -130,7 +164,6 @@ export async function ownClients(
         hosts: host,
         grpcOptions,
         ...(credentials && { credentials }),
-        ...(auth && { auth: { ...auth, callOptions: () => ({ deadline: Date.now() + callTimeout }) } }),
       });
     } catch (error) {
       throw new LockOptionsError(`etcdStore: etcd3 rejected the options: ${(error as Error).message}`);
@@ -142,6 +175,19 @@ export async function ownClients(
     if (problem === undefined) return client;
     client.close();
     throw new LockOptionsError(`etcdStore: the installed etcd3 creates ${problem}. Install the tested version.`);
+  };
+}
+
+/** Adds the auth token of the call's options to its metadata. */
+function withToken(invocation: Invocation): Invocation {
+  const { callOptions, metadata, callback } = invocation;
+  if (callOptions.token === undefined) return invocation;
+  metadata.set('token', callOptions.token);
+  if (callback === undefined) return invocation;
+  // If etcd3 recognized the refusal, it would repeat the call without end, and with the same token.
+  return {
+    ...invocation,
+    callback: (error, reply) => callback(isStaleLogin(error) ? new StaleLoginError() : error, reply),
   };
 }
 

@@ -11,7 +11,7 @@ import { holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
 import { parseEntryValue, type Entry } from '../queue-entry.js';
-import { EtcdEndpoints, ownClients, type EtcdClient } from './etcd-client.js';
+import { authenticatorOf, EtcdEndpoints, ownClients, type EtcdClient } from './etcd-client.js';
 import { EtcdEntries } from './etcd-entries.js';
 import { toLockError, unreached } from './etcd-errors.js';
 import { EtcdNames, limitOf, newLeaseId, type KeyRange } from './etcd-names.js';
@@ -56,7 +56,9 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   constructor(private readonly settings: EtcdSettings) {
     const { client, hosts = [], prefix, commandTimeout, pollInterval } = settings;
     this.#names = new EtcdNames(prefix);
-    this.#endpoints = client ? EtcdEndpoints.given(client) : EtcdEndpoints.own(hosts, (host) => this.#newClient(host));
+    this.#endpoints = client
+      ? EtcdEndpoints.given(client)
+      : EtcdEndpoints.own(hosts, (host) => this.#newClient(host), authenticatorOf(settings));
     this.address = this.#endpoints.address;
     this.#requests = new EtcdRequests(this.#endpoints, commandTimeout);
     this.#watches = new EtcdWatches(this.#endpoints, {
@@ -77,8 +79,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   }
 
   async open({ signal, onRetry }: Opening): Promise<void> {
-    const { client, commandTimeout, connectTimeout } = this.settings;
-    if (!client) this.#newClient = await ownClients(this.settings, commandTimeout);
+    const { client, connectTimeout } = this.settings;
+    if (!client) this.#newClient = await ownClients(this.settings);
     try {
       await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
     } catch (error) {

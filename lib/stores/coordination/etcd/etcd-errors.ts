@@ -15,7 +15,7 @@ const NOT_SENT =
   /No connection established|Name resolution failed|etcdserver: (no leader|not leader|too many requests)|circuit breaker/;
 // Errors that a retry cannot fix until the configuration changes.
 const PERMANENT =
-  /permission denied|authentication failed|authentication is not enabled|user name (is empty|not found)|user is not|invalid auth/i;
+  /permission denied|authentication failed|authentication is not enabled|user name (is empty|not found)|user is not/i;
 
 const matching =
   (pattern: RegExp) =>
@@ -23,10 +23,21 @@ const matching =
     pattern.test(textOf(error));
 export const isLeaseGone = matching(/requested lease not found|EtcdLeaseInvalidError/);
 export const isLeaseTaken = matching(/lease already exists/);
-/** Whether the client's auth token is no longer accepted. A new client authenticates again. */
-export const isStaleLogin = matching(
-  /revision of auth store is old|auth: revision in header is old|invalid auth token/,
-);
+const isTokenRefused = matching(/revision of auth store is old|auth: revision in header is old|invalid auth token/);
+
+/** Replaces etcd's refusal of a token that the store has sent. */
+export class StaleLoginError extends Error {
+  override readonly name = 'StaleLoginError';
+
+  constructor() {
+    super('the auth token is no longer accepted');
+  }
+}
+
+/** Whether etcd has refused the auth token, because it has expired or the permissions have changed since the login. */
+export function isStaleLogin(error: unknown): boolean {
+  return error instanceof StaleLoginError || isTokenRefused(error);
+}
 
 /** Creates the error for a call that got no reply within `timeout` ms. */
 export function timeoutError(timeout: number): Error {
@@ -47,6 +58,7 @@ export class MalformedReplyError extends Error {
  */
 export function failureOf(error: unknown): { readonly transient: boolean; readonly maybeApplied: boolean } {
   if (error instanceof MalformedReplyError) return { transient: false, maybeApplied: true };
+  if (isStaleLogin(error)) return { transient: true, maybeApplied: false };
   const code = codeOf(error);
   const text = textOf(error);
   const transient = code === undefined ? /circuit breaker|Broken/i.test(text) : TRANSIENT.includes(code);

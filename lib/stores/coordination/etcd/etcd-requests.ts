@@ -5,7 +5,7 @@ import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { Opening } from '../../common/lifecycle.js';
-import type { EtcdEndpoints } from './etcd-client.js';
+import type { EtcdEndpoints, Send } from './etcd-client.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
 import {
   created,
@@ -18,7 +18,7 @@ import {
   type EtcdTxn,
   type EtcdTxnReply,
 } from './etcd-protocol.js';
-import type { EtcdCall, EtcdCallOptions, EtcdRpc } from './etcd3-internals.js';
+import type { EtcdCall, EtcdCallOptions } from './etcd3-internals.js';
 
 const MIN_ATTEMPT_TIMEOUT_MS = 200;
 const ATTEMPTS_PER_TIMEOUT = 3;
@@ -34,8 +34,6 @@ export interface TimedReply<T> {
   readonly repeated: boolean;
 }
 
-/** Sends a request to a member. It must be idempotent, because it may be retried. */
-type Send<T> = (rpc: EtcdRpc, options: EtcdCallOptions) => Promise<T>;
 type OnRetry = Opening['onRetry'];
 
 const maybeApplied = new WeakSet<object>();
@@ -58,6 +56,7 @@ export class EtcdRequests {
 
   /**
    * Sends a request, and retries transient failures for up to `timeout` ms.
+   * @param send must be idempotent, because it may be retried
    * @param onRetry called with each failure that is retried
    * @throws LockStoreError
    */
@@ -130,12 +129,15 @@ class Request<T> {
       } catch (error) {
         const failure = failureOf(error);
         this.#maybeApplied ||= failure.maybeApplied;
-        const renewable = isStaleLogin(error) && failures === 0;
-        if (renewable) endpoints.close([host]);
-        else endpoints.failed(host);
-        if (failure.transient && !isDeadline(error)) this.#reason = error as Error;
+        if (isStaleLogin(error)) {
+          // The member is healthy, and has not applied this attempt.
+          this.#sent -= 1;
+        } else {
+          endpoints.failed(host);
+          if (failure.transient && !isDeadline(error)) this.#reason = error as Error;
+        }
         const reported = this.#reported(error);
-        if (this.requests.closed || !(failure.transient || renewable) || this.#left() <= 0) throw reported;
+        if (this.requests.closed || !failure.transient || this.#left() <= 0) throw reported;
         this.onRetry?.(reported);
       }
       // Back off after each round through the members.
@@ -147,10 +149,10 @@ class Request<T> {
 
   #once(host: string): Promise<T> {
     const { endpoints } = this.requests;
-    const rpc = endpoints.rpcOf(host);
+    const send = (options: EtcdCallOptions) => endpoints.send(host, this.send, options);
     const late = (): Error => timeoutError(this.timeout);
     if (endpoints.given) {
-      return bounded(() => this.send(rpc, this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
+      return bounded(() => send(this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
     }
     // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
     // call.
@@ -162,7 +164,7 @@ class Request<T> {
       if (isTimedOut) queueMicrotask(() => begun.cancel());
     };
     this.#sent += 1;
-    return bounded(() => this.send(rpc, { started }), {
+    return bounded(() => send({ started }), {
       timeout: this.#attemptTimeout(Math.min(ATTEMPTS_PER_TIMEOUT, endpoints.hosts.length)),
       late: () => {
         isTimedOut = true;

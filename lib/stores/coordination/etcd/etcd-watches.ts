@@ -95,7 +95,7 @@ export class EtcdWatches {
     this.#opening = true;
     const host = this.endpoints.current;
     try {
-      const stream = await this.endpoints.rpcOf(host).watch();
+      const stream = await this.endpoints.send(host, (rpc, options) => rpc.watch(options));
       this.#opening = false;
       const open: OpenStream = { host, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
       this.#open = open;

@@ -33,9 +33,11 @@ export interface EtcdCallOptions {
   readonly deadline?: number;
   /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
   readonly started?: (call: EtcdCall) => void;
+  /** The auth token. Only the store's own clients send it. */
+  readonly token?: string;
 }
 
-/** An `Etcd3` with its gRPC services. etcd3 marks all but `maintenance` as `@internal`. */
+/** An `Etcd3` with its gRPC services. etcd3 marks all but `auth` and `maintenance` as `@internal`. */
 export interface RawClient extends EtcdClient {
   readonly kv: {
     txn(request: object, options?: EtcdCallOptions): Promise<EtcdTxnReply>;
@@ -49,6 +51,9 @@ export interface RawClient extends EtcdClient {
   };
   readonly watchClient: {
     watch(options?: EtcdCallOptions): Promise<EtcdStream<EtcdWatchReply>>;
+  };
+  readonly auth: {
+    authenticate(request: object, options?: EtcdCallOptions): Promise<{ readonly token: string }>;
   };
   readonly maintenance: {
     status(options?: EtcdCallOptions): Promise<{ readonly version: string }>;
@@ -72,6 +77,7 @@ export class EtcdRpc {
   readonly leaseTimeToLive: Leases['leaseTimeToLive'] = (...args) => this.#client.leaseClient.leaseTimeToLive(...args);
   readonly leaseKeepAlive: Leases['leaseKeepAlive'] = (...args) => this.#client.leaseClient.leaseKeepAlive(...args);
   readonly watch: RawClient['watchClient']['watch'] = (...args) => this.#client.watchClient.watch(...args);
+  readonly authenticate: RawClient['auth']['authenticate'] = (...args) => this.#client.auth.authenticate(...args);
   readonly status: RawClient['maintenance']['status'] = (...args) => this.#client.maintenance.status(...args);
 
   close(): void {
