@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, test } from '@jest/globals';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { connectedClient } from '../support/stores/zookeeper-backend.js';
 import { ZookeeperCluster } from '../../tools/servers/zookeeper-cluster.js';
-import { TICK_TIME } from '../../tools/servers/zookeeper-server.js';
+import { SAMPLE_TIMING, TICK_TIME } from '../../tools/servers/zookeeper-server.js';
 import { TestEngine } from '../support/test-engine.js';
 import { until } from '../support/time.js';
 
@@ -54,6 +55,28 @@ describe('zookeeper, three servers', () => {
     assert.ok(lock.fencingToken > hold.fencingToken);
     for (const proxy of cluster.proxies) proxy.heal();
     assert.equal(await lock.release(), true);
+  }, 120_000);
+
+  test('with the sample configuration and no option, locks survive a leader that goes silent', async () => {
+    const cluster = await ensemble({ config: SAMPLE_TIMING });
+    // Each picks a server at random.
+    const holders = Array.from({ length: 6 }, () => new TestEngine(zookeeperStore({ connectionString: cluster.url })));
+    for (const holder of holders) cleanUps.push(() => holder.close());
+    await Promise.all(holders.map(({ engine }) => engine.open()));
+    const holds = await Promise.all(holders.map((holder, index) => holder.acquire(`key:${index}`)));
+    await (await cluster.leader()).pause();
+    const isServed = ({ store }: TestEngine) =>
+      store.inspect('any').then(
+        () => true,
+        () => false,
+      );
+    // Until the followers give up on the leader, they still serve reads.
+    await sleep(12_000);
+    await until(async () => (await Promise.all(holders.map(isServed))).every(Boolean), 60_000);
+    assert.deepEqual(
+      await Promise.all(holds.map((hold) => hold.release())),
+      holds.map(() => true),
+    );
   }, 120_000);
 });
 

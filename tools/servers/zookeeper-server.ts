@@ -20,6 +20,9 @@ export interface ZookeeperServerOptions {
 /** ms. A session is two of them long at the least. */
 export const TICK_TIME = 500;
 
+/** The timing in ZooKeeper's `zoo_sample.cfg`, for the option `config`. */
+export const SAMPLE_TIMING = ['tickTime=2000', 'initLimit=10', 'syncLimit=5'];
+
 /** A ZooKeeper server of one's own, on a free port, in a temporary folder. */
 export class ZookeeperServer extends TestServer {
   private constructor(

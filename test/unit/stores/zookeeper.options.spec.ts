@@ -22,7 +22,7 @@ describe('the options of zookeeperStore', () => {
       client: undefined,
       connectionString,
       auth: [],
-      sessionTimeout: 10_000,
+      sessionTimeout: 30_000,
       acl: undefined,
       root: '/locks',
       commandTimeout: 2_000,

@@ -34,7 +34,9 @@ export interface ZookeeperStoreOptions {
   /**
    * How long the servers keep the session and the locks of a silent process. The servers clamp it to their allowed
    * range, by default 2 to 20 ticks. Only with `connectionString`.
-   * @default '10s'
+   *
+   * Use at least three times the servers' `syncLimit` × `tickTime`, after which they replace a silent leader.
+   * @default '30s'
    */
   readonly sessionTimeout?: Duration | undefined;
   /** The credentials. Only with `connectionString`. */
@@ -80,7 +82,7 @@ const isAcl = (item: unknown): boolean => typeof (Object(item) as { toRecord?: u
 const RULES = {
   client: rules.optional(rules.must<RawClient>('what createClient() of node-zookeeper-client returns', clientProblem)),
   connectionString: rules.optional(readConnectionString),
-  sessionTimeout: rules.durationOr(10_000, 100),
+  sessionTimeout: rules.durationOr(30_000, 100),
   auth: rules.withDefault([], readAuth),
   acl: rules.optional(
     rules.check<readonly ZookeeperAcl[]>(
