@@ -26,6 +26,23 @@ export function serverUrl(allowed: ServerUrl): Rule<string> {
   };
 }
 
+/**
+ * Validates `host` and `port` in the options of a client. The clients replace a missing one with localhost or their
+ * default port, so an unset environment variable would lead to another server. `port` may be left out.
+ *
+ * @param name the name of the options, for errors
+ * @throws LockOptionsError
+ */
+export function requireHostAndPort(options: Readonly<Record<string, unknown>>, name: string, callSite: string): void {
+  const { host, port } = options;
+  const wrong = (problem: string) => optionError(callSite, `${name}.${problem}. Check the variable that it comes from`);
+  if (typeof host !== 'string' || host.trim() === '') throw wrong(`host is ${show(host)}, but must name the server`);
+  // A URL is not shown, because it may contain a password.
+  if (host.includes('://')) throw wrong('host is a URL, but must be a host name or an IP address');
+  if (!('port' in options) || (/^[1-9]\d*$/.test(String(port)) && Number(port) <= MAX_PORT)) return;
+  throw wrong(`port is ${show(port)}, but must be a number from 1 to ${MAX_PORT}, or be left out`);
+}
+
 function problemOf(text: string, { protocols, hostless, problem }: ServerUrl): string | undefined {
   if (text.trim() === '') return 'is empty';
   if (hostless?.test(text)) return undefined;

@@ -30,6 +30,7 @@ export async function findObject(
  * privilege only if something is missing.
  *
  * @param query must not run in a transaction of the application
+ * @param onCreated receives a description of the objects that were missing, once they have been created
  * @throws LockOptionsError that names the object and the fix
  */
 export async function ensureTables(
@@ -37,6 +38,7 @@ export async function ensureTables(
   query: Query,
   user: TableUser,
   { createTable, address }: { readonly createTable: boolean; readonly address: string },
+  onCreated?: (objects: string) => void,
 ): Promise<void> {
   const { set } = user;
   const objects = ddl.objects(set);
@@ -57,6 +59,7 @@ export async function ensureTables(
     const problem = `cannot find ${at(missing)}`;
     if (!createTable) throw tableError(user, 'missing', `${problem}, and createTable is false`);
     for (const text of ddl.create(set, missing)) await explained(query(text), `${problem}, and CREATE failed`);
+    onCreated?.(at(missing));
     // An event trigger may have changed the new tables.
     for (const object of missing) await findObject(ddl, query, user, object);
   }

@@ -32,6 +32,19 @@ export function tableError(user: TableUser, fault: TableFault, problem: string, 
   return optionError(user.callSite, `${problem}. ${fix}${note}`, cause);
 }
 
+/** Creates the warning of a store that has created `objects` again after its start-up. */
+export function recreatedWarning({ callSite, set }: TableUser, objects: string): string {
+  const consequence =
+    set.feature === 'locks'
+      ? 'Locks and queues in a dropped table are lost, so a held key can be granted to a second holder'
+      : 'Records in a dropped table are lost, so a completed call can run again';
+  return (
+    `${callSite} has recreated ${objects}, which disappeared while the store was running. ${consequence}. ` +
+    "The likely cause is an ORM's schema tool or generated migration, which drops tables that have no entity. " +
+    'To exclude them, see "Schema tools" in docs/guides/sql-libraries.md of nestjs-distributed-lock.'
+  );
+}
+
 function shellWord(value: string): string {
   return /^[\w.@%-]+$/.test(value) ? value : `'${value}'`;
 }

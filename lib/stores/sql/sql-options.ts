@@ -2,6 +2,7 @@ import { unescape } from 'node:querystring';
 import {
   isObject,
   optionError,
+  requireHostAndPort,
   rules,
   serverUrl,
   type Duration,
@@ -10,6 +11,7 @@ import {
 } from '../../core/options/index.js';
 import { copyOf } from '../../sql/libraries.js';
 import { DEFAULT_TABLES, lockTables } from '../../sql/table-names.js';
+import { show } from '../../utils/show.js';
 
 /** The options that the PostgreSQL and MySQL stores have in common. */
 export interface SqlServerOptions {
@@ -65,9 +67,27 @@ export function connection(url: ServerUrl, fromUrl: (url: string) => DriverConfi
   const readUrl = serverUrl(url);
   const object = rules.secret<DriverConfig>('a URL or an object', isObject);
   return (value, name, callSite) => {
-    if (typeof value !== 'string' && !(value instanceof URL)) return copyOf(object(value, name, callSite));
-    return fromUrl(readUrl(value, name, callSite));
+    if (typeof value === 'string' || value instanceof URL) return fromUrl(readUrl(value, name, callSite));
+    const config = object(value, name, callSite);
+    requireAddress(config, name, callSite);
+    return copyOf(config);
   };
+}
+
+/** The options of pg and mysql2 that take the place of `host`. */
+const OTHER_ADDRESSES = ['connectionString', 'uri', 'socketPath', 'stream'];
+
+/** Refuses an address that is written but unset. Options without any are left to the driver, which may read `PGHOST`. */
+function requireAddress(config: DriverConfig, name: string, callSite: string): void {
+  if (OTHER_ADDRESSES.some((option) => config[option])) return;
+  const unset = OTHER_ADDRESSES.find((option) => option in config);
+  if ('host' in config) requireHostAndPort(config, name, callSite);
+  else if (unset !== undefined) {
+    throw optionError(
+      callSite,
+      `${name}.${unset} is ${show(config[unset])}, but must name the server. Check the variable that it comes from`,
+    );
+  }
 }
 
 type Address = Partial<

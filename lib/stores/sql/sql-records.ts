@@ -59,7 +59,7 @@ export class SqlRecords implements RecordStore {
       open: ({ signal }) => unlessAborted(this.#open(), signal),
       dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal);
+    this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal, this.#warn);
     if (listener) {
       listener.onWarning = this.#warn;
       listener.onNotification = (id) => this.#watchers.notify(id);

@@ -1,7 +1,7 @@
 import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
-import type { TableUser } from '../../sql/tables/table-errors.js';
+import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
 import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
@@ -13,7 +13,7 @@ const MAX_ATTEMPTS = 20;
 
 /**
  * Runs the statements of a store on any free connection, in autocommit mode and outside the application's transactions.
- * It sets up their tables, and restores them if they are dropped later.
+ * It sets up their tables, and restores them with a warning if they are dropped later.
  */
 export class SqlRunner {
   /** The tables, once they have been verified. */
@@ -25,6 +25,7 @@ export class SqlRunner {
     private readonly server: SqlServer,
     private readonly feature: 'locks' | 'records',
     private readonly closed: AbortSignal,
+    private readonly warn: (warning: string) => void,
   ) {}
 
   /**
@@ -108,9 +109,10 @@ export class SqlRunner {
 
   #ensureTables(user: TableUser): Promise<void> {
     const { server } = this;
+    const onCreated = this.#verified && ((objects: string) => this.warn(recreatedWarning(user, objects)));
     return this.use(
       { priority: 'release' },
-      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings),
+      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, onCreated),
       (error) => server.isConflict(error),
     );
   }

@@ -24,6 +24,8 @@ beforeAll(async () => {
   ];
   for (const text of statements) await admin.query(text);
   await admin.end();
+  // Lets MySQL cache the password. Until then, mysql2 refuses to log in without TLS or this option.
+  await (await mysql.createConnection({ ...address, allowPublicKeyRetrieval: true })).end();
 }, 90_000);
 afterAll(() => server?.stop());
 

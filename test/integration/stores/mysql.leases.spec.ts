@@ -263,9 +263,17 @@ it('reports a failed login without revealing the password', async () => {
   const url = new URL(backend.url);
   url.username = 'nobody';
   url.password = 'hunter2';
+  url.search = 'allowPublicKeyRetrieval=true';
   for (const connection of [
     url,
-    { host: '127.0.0.1', port: Number(url.port), user: 'nobody', password: 'hunter2', database: 'test' },
+    {
+      host: '127.0.0.1',
+      port: Number(url.port),
+      user: 'nobody',
+      password: 'hunter2',
+      database: 'test',
+      allowPublicKeyRetrieval: true,
+    },
   ]) {
     const store = mysqlStore({ ...TIMEOUTS, connection });
     ends.push(() => store.close());

@@ -1,9 +1,11 @@
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Connection, type Pool, type PoolConnection } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
+import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { request, take } from '../../support/stores/redis/redis-requests.js';
@@ -156,6 +158,35 @@ describe('the tables', () => {
   });
 });
 
+describe('a user whose password the server has not cached', () => {
+  async function opened(options: (connection: string) => MysqlStoreOptions): Promise<void> {
+    await admin.query('DROP USER IF EXISTS app');
+    await admin.query(`CREATE USER app IDENTIFIED BY 'secret'`);
+    await admin.query('GRANT ALL ON other.* TO app');
+    const store = mysqlStore({
+      ...TIMEOUTS,
+      ...options(backend.url.replace(/\/\/.*@(.*)\/.*/, '//app:secret@$1/other')),
+    });
+    ends.push(() => store.close());
+    await store.open();
+  }
+
+  it('logs in with the query of the documented URL', async () => {
+    const [query] = /(?<='mysql:\/\/app:secret@localhost:3306\/shop)[^']*/.exec(
+      readFileSync('docs/stores/mysql.md', 'utf8'),
+    )!;
+    await opened((uri) => ({ connection: uri + query }));
+  });
+
+  it('needs one of two options on MySQL, which the error names', async () => {
+    const plain = opened((connection) => ({ connection }));
+    if (!onMysql) return plain;
+    const message = expect.stringMatching(/`ssl`.*`allowPublicKeyRetrieval`/);
+    await expect(plain).rejects.toMatchObject({ retryable: false, message });
+    await opened((uri) => ({ connection: { uri, ssl: { rejectUnauthorized: false } } }));
+  });
+});
+
 describe('a user with limited privileges', () => {
   const table = 'rights';
   // Every user has all privileges in a database named test.
@@ -163,6 +194,7 @@ describe('a user with limited privileges', () => {
     to.pathname = '/other';
     to.username = 'limited';
     to.password = 'secret';
+    to.search = 'allowPublicKeyRetrieval=true';
   });
 
   async function grant(rights: readonly string[]): Promise<void> {

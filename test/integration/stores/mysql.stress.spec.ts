@@ -26,7 +26,7 @@ import {
 
 const server = await MysqlServer.start();
 const admin = await mysql.createConnection(server.url);
-const urlOf = (port: number): string => `mysql://locker:secret@127.0.0.1:${port}/test`;
+const urlOf = (port: number): string => `mysql://locker:secret@127.0.0.1:${port}/test?allowPublicKeyRetrieval=true`;
 const connection = urlOf(server.port);
 const newTable = (): string => `t_${ownerToken()}`;
 

@@ -10,7 +10,15 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { findBinary } from '../../../tools/servers/binaries.mjs';
 import { hostedMysql, printedSchema } from '../../support/stores/hosted-sql.js';
-import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
+import {
+  advisedArguments,
+  inTransaction,
+  locks,
+  records,
+  recreated,
+  startAndUse,
+  type Feature,
+} from './sql-features.js';
 import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedMysql();
@@ -77,12 +85,13 @@ describe.each(FEATURES)('%j', (variant) => {
 });
 
 describe.each(STORES)('the store for %j', (variant) => {
-  it('restores its tables after a drop', async () => {
+  it('restores its tables after a drop, with one warning', async () => {
     const feature = await started(variant, backend.url);
     const created = await tables();
     await migrate(`DROP TABLE ${created.join()}`);
-    await feature.use();
+    await Promise.all([feature.use(), feature.use(), feature.use()]);
     expect(await tables()).toEqual(created);
+    expect(feature.warnings).toEqual([recreated(variant.feature, table)]);
   });
 
   it('reports a drop as an outage with createTable: false, until the advised command is run', async () => {

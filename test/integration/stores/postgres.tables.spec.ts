@@ -16,7 +16,15 @@ import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
 import { hostedPostgres, printedSchema } from '../../support/stores/hosted-sql.js';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { until } from '../../support/time.js';
-import { advisedArguments, inTransaction, locks, records, startAndUse, type Feature } from './sql-features.js';
+import {
+  advisedArguments,
+  inTransaction,
+  locks,
+  records,
+  recreated,
+  startAndUse,
+  type Feature,
+} from './sql-features.js';
 import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedPostgres();
@@ -142,14 +150,17 @@ describe.each(FEATURES)('%j', (variant) => {
 });
 
 describe.each(STORES)('the store for %j', (variant) => {
-  it('creates closed objects, and restores each of them after a drop', async () => {
+  it('creates closed objects, and restores each of them with a warning after a drop', async () => {
     const feature = await started(variant, 'migrator');
     const created = await objects();
     await expectClosed();
+    const expected: unknown[] = [];
     for (const { kind, name } of created.filter((each) => !each.name.endsWith('_seq'))) {
       await migrate(`DROP ${kind} ${name}`);
       await feature.use();
       expect(await objects()).toHaveLength(created.length);
+      expected.push(recreated(variant.feature, /(\w+)(\(.*)?$/.exec(name)![1]!));
+      expect(feature.warnings).toEqual(expected);
       await expectClosed();
     }
   });

@@ -6,6 +6,8 @@ import { take } from '../../support/stores/redis/redis-requests.js';
 
 /** One user of tables, connected as some role. */
 export interface Feature {
+  /** The warnings of its store so far. */
+  readonly warnings: readonly string[];
   /** Runs the checks of the start-up. A feature without one is used instead. */
   start(): Promise<unknown>;
   use(): Promise<unknown>;
@@ -18,8 +20,21 @@ export async function startAndUse(feature: Feature): Promise<Feature> {
   return feature;
 }
 
+function warningsOf(store: LockStore | RecordStore): readonly string[] {
+  const warnings: string[] = [];
+  store.onWarning = (warning) => warnings.push(warning);
+  return warnings;
+}
+
+/** Matches the warning of a store that has recreated an object. */
+export function recreated(feature: string, name: string): unknown {
+  const consequence = feature === 'locks' ? 'granted to a second holder' : 'can run again';
+  return expect.stringMatching(new RegExp(`has recreated .*${name}.*${consequence}.*schema tool`));
+}
+
 export function locks(store: LockStore): Feature {
   return {
+    warnings: warningsOf(store),
     start: () => store.open(),
     use: async () => expect(await (await take(store, randomUUID())).release()).toBe(true),
     close: () => store.close(),
@@ -28,6 +43,7 @@ export function locks(store: LockStore): Feature {
 
 export function records(store: RecordStore): Feature {
   return {
+    warnings: warningsOf(store),
     start: () => store.open(),
     async use() {
       const key = randomUUID();
@@ -53,7 +69,7 @@ export function inTransaction<C extends { query(sql: string): Promise<unknown>; 
       await tx.end();
     }
   };
-  return { start: use, use, close: async () => undefined };
+  return { warnings: [], start: use, use, close: async () => undefined };
 }
 
 /** Returns the arguments of the `schema` command that an error advises. */

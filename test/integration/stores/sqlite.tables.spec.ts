@@ -1,3 +1,4 @@
+import { rmSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
@@ -6,7 +7,7 @@ import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { failureOf } from '../../support/failure.js';
 import { printedSchema } from '../../support/stores/hosted-sql.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
-import { advisedArguments, locks, records, type Feature } from './sql-features.js';
+import { advisedArguments, locks, records, recreated, type Feature } from './sql-features.js';
 
 const table = 'mine';
 let backend: SqliteBackend;
@@ -28,12 +29,16 @@ const runAdvised = async (error: unknown) => database.exec(await printedSchema(.
 describe.each([
   ['locks', (createTable: boolean) => locks(sqliteStore({ filename: backend.filename, table, createTable }))],
   ['records', (createTable: boolean) => records(sqliteRecords({ filename: backend.filename, table, createTable }))],
-])('%s', (_, create) => {
-  it('restores a dropped table', async () => {
+])('%s', (name, create) => {
+  it.each([
+    ['a dropped table', () => database.exec(`DROP TABLE ${table}`)],
+    ['a deleted file', () => ['', '-wal', '-shm'].forEach((suffix) => rmSync(backend.filename + suffix))],
+  ])('restores %s, with one warning', async (_, drop) => {
     feature = create(true);
     await feature.start();
-    database.exec(`DROP TABLE ${table}`);
-    await feature.use();
+    drop();
+    await Promise.all([feature.use(), feature.use(), feature.use()]);
+    expect(feature.warnings).toEqual([recreated(name, table)]);
   });
 
   it('advises the command that creates its tables, at start-up and after a drop', async () => {

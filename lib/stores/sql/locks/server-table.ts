@@ -63,6 +63,7 @@ export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
   readonly description: string;
+  onWarning: ((warning: string) => void) | undefined;
   readonly #lifecycle: Lifecycle<Opened>;
   readonly #runner: SqlRunner;
   readonly #blocked = new BlockedKeys();
@@ -92,7 +93,7 @@ export class ServerTable implements LockTable {
       open: ({ signal }) => unlessAborted(this.#open(), signal),
       dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal);
+    this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal, (warning) => this.onWarning?.(warning));
   }
 
   open(): Promise<void> {

@@ -65,6 +65,7 @@ export class SqlStore implements LockStore {
     this.#releaser = this.#releaserOf(table);
     this.#sharedReleaser = this.#releaserOf(this.#shared);
     const warn = (warning: string): void => this.onWarning?.(warning);
+    table.onWarning = warn;
     if (waiters.listener) waiters.listener.onWarning = warn;
     this.#sweeper = new Sweeper(() => table.sweep(), warn);
   }

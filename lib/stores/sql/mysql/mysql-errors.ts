@@ -10,7 +10,11 @@ const PERMANENT = new Set([
   3118, 3159, 4151,
 ]);
 // Not HANDSHAKE_SSL_ERROR: mysql2 also reports it for a connection that drops during the TLS handshake.
-const PERMANENT_CODES = new Set(['HANDSHAKE_NO_SSL_SUPPORT', 'AUTH_SWITCH_PLUGIN_ERROR']);
+const PERMANENT_CODES = new Set([
+  'HANDSHAKE_NO_SSL_SUPPORT',
+  'AUTH_SWITCH_PLUGIN_ERROR',
+  'PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED',
+]);
 
 /**
  * Whether the server or the session is read-only, as during a failover. Error 1290 also reports other server options.

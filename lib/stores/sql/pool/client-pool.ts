@@ -18,6 +18,9 @@ import { Reaper } from './reaper.js';
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
 
+/** The idle time before a TCP keep-alive. The system's default is two hours; a NAT gateway may wait only 4 minutes. */
+const KEEP_ALIVE_DELAY_MS = 10_000;
+
 /** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };
 
@@ -165,7 +168,11 @@ export abstract class ClientPool<
    */
   protected initialize(client: Client, hooks: ConnectHooks, event: string): void {
     const socket = this.socketOf(client);
-    if (socket instanceof Socket) this.#sockets.add(socket.once('close', () => this.#sockets.delete(socket)));
+    if (socket instanceof Socket) {
+      // On the socket, because mysql2 does not apply its keep-alive options to one from the `stream` option.
+      socket.setKeepAlive(true, KEEP_ALIVE_DELAY_MS);
+      this.#sockets.add(socket.once('close', () => this.#sockets.delete(socket)));
+    }
     const running = connectListeners(hooks, event).map(async (listener) => {
       const result = listener.call(hooks.template, client);
       // Not any thenable: the query object of mysql2 has a then() that throws.

@@ -2,7 +2,7 @@ import { realpathSync, statSync } from 'node:fs';
 import { detailOf, isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
-import { tableError } from '../../../sql/tables/table-errors.js';
+import { recreatedWarning, tableError } from '../../../sql/tables/table-errors.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { Lifecycle } from '../../common/lifecycle.js';
@@ -40,6 +40,7 @@ export class SqliteConnection<Table> {
     private readonly settings: SqliteSettings,
     private readonly feature: 'locks' | 'records',
     private readonly Table: TableClass<Table>,
+    private readonly warn: (warning: string) => void,
   ) {}
 
   /** Resolves the path of the write-ahead log, which exists only in WAL mode. */
@@ -153,18 +154,24 @@ export class SqliteConnection<Table> {
     const { filename, tables, createTable } = this.settings;
     const set = { dialect: 'sqlite', feature: this.feature, tables } as const;
     const objects = sqliteDdl.objects(set);
+    const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
     try {
       const transaction = transactionsOf(database);
-      return transaction(() => {
+      const { table, missing } = transaction(() => {
+        const find = database.prepare('SELECT 1 FROM pragma_table_info(@name)');
+        const absent = objects.filter(({ name }) => find.get({ name }) === undefined);
         // In the same transaction, so that nothing is created if an unrelated table has the same name.
         if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
         for (const { name, columns } of objects)
           database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
-        return new this.Table(database, tables, transaction);
+        return { table: new this.Table(database, tables, transaction), missing: absent };
       });
+      if (missing.length > 0 && this.#lifecycle.current !== undefined) {
+        this.warn(recreatedWarning(user, `${missing.map(({ name }) => `"${name}"`).join(', ')} in ${filename}`));
+      }
+      return table;
     } catch (error) {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;
-      const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
       const problem = `cannot use the tables of "${tables.lock}" in ${filename}: ${detailOf(error)}`;
       throw tableError(user, faultOf(error) ?? 'mismatch', problem, error);
     }

@@ -33,9 +33,9 @@ export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
 
 function createRecords(options: SqliteRecordsOptions): RecordStore {
   const settings = readRecordOptions(readSqliteOptions, options, 'sqliteRecords', { table: DEFAULT_TABLES.records });
-  const connection = new SqliteConnection(settings, 'records', RecordTable);
+  const connection = new SqliteConnection(settings, 'records', RecordTable, (warning) => records.onWarning?.(warning));
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
-  return {
+  const records: RecordStore = {
     name: 'sqlite',
     open: () => connection.open(),
     acquire: (key, owner, fingerprint, ttl) => connection.run((table) => table.acquire(key, owner, fingerprint, ttl)),
@@ -45,6 +45,7 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
     extend: (key, owner, ttl) => change('extend', { key, owner, ttl }),
     close: () => connection.close(),
   };
+  return records;
 }
 
 /** The operations on the record table of one open database. */

@@ -27,7 +27,7 @@ export function sqliteStore(options: SqliteStoreOptions): LockStore {
 }
 
 function createStore(settings: SqliteSettings): LockStore {
-  const connection = new SqliteConnection(settings, 'locks', SqliteTable);
+  const connection = new SqliteConnection(settings, 'locks', SqliteTable, (warning) => lockTable.onWarning?.(warning));
   const lockTable: LockTable = {
     name: 'sqlite',
     guarantees: GUARANTEES,

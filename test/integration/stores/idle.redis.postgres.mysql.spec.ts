@@ -1,0 +1,95 @@
+// A NAT gateway forgets a connection that has been silent for a few minutes, and drops its later packets.
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { afterAll, describe, expect, it } from '@jest/globals';
+import { Redis } from 'ioredis';
+import mysql from 'mysql2';
+import pg from 'pg';
+import { createClient } from 'redis';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import type { TestServer } from '../../../tools/servers/test-server.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { until } from '../../support/time.js';
+import { locks, records, startAndUse, type Feature } from './sql-features.js';
+
+const ESTABLISHED = '01';
+const KEEP_ALIVE_TIMER = '02';
+const TICKS_PER_SECOND = 100;
+const patient = { commandTimeout: '10s', connectTimeout: '10s' } as const;
+
+const servers = await Promise.all([RedisServer.start(), PostgresServer.start(), MysqlServer.start()]);
+const [redisServer, postgresServer, mysqlServer] = servers;
+const cleanUps = useCleanUps();
+afterAll(() => Promise.all(servers.map((server) => server.stop())));
+
+/** Returns the seconds until the next TCP keep-alive of each connection to a local port, as Linux reports them. */
+function keepAlivesTo(port: number): number[] {
+  const rows = readFileSync('/proc/net/tcp', 'utf8').trim().split('\n').slice(1);
+  return rows.flatMap((row) => {
+    const [, , remote = '', state, , timer = ''] = row.trim().split(/\s+/);
+    if (state !== ESTABLISHED || Number.parseInt(remote.split(':')[1]!, 16) !== port) return [];
+    const [kind, ticks = ''] = timer.split(':');
+    return kind === KEEP_ALIVE_TIMER ? Number.parseInt(ticks, 16) / TICKS_PER_SECOND : Infinity;
+  });
+}
+
+async function expectKeepAlives(server: TestServer, create: (url: string) => Feature): Promise<void> {
+  const proxy = await TcpProxy.start(server.port);
+  const feature = create(server.url.replace(`:${server.port}`, `:${proxy.port}`));
+  cleanUps.push(
+    () => proxy.stop(),
+    () => feature.close(),
+  );
+  await startAndUse(feature);
+  // Until its last packet is acknowledged, a socket shows the retransmission timer.
+  await until(() => keepAlivesTo(proxy.port).every((seconds) => seconds <= 10), 5_000);
+  expect(keepAlivesTo(proxy.port)).not.toHaveLength(0);
+}
+
+(process.platform === 'linux' ? describe : describe.skip)('an idle connection sends a keep-alive within 10 s', () => {
+  describe.each<[string, (url: string) => object]>([
+    ['a URL', (url) => ({ url })],
+    ['ioredis', (url) => ({ client: new Redis(url, { lazyConnect: true, keepAlive: 0 }) })],
+    ['node-redis', (url) => ({ client: createClient({ url, socket: { keepAlive: false } }) })],
+  ])('on Redis, with %s', (_, source) => {
+    it('of locks', () => expectKeepAlives(redisServer, (url) => locks(redisStore({ ...source(url), ...patient }))));
+    it('of records', () =>
+      expectKeepAlives(redisServer, (url) => records(redisRecords({ ...source(url), ...patient }))));
+  });
+
+  it('on Redlock', () =>
+    expectKeepAlives(redisServer, (url) => locks(redlockStore({ urls: [url], nodeTimeout: '10s' }))));
+
+  describe.each<[string, (url: string) => object]>([
+    ['a URL', (connection) => ({ connection })],
+    [
+      'a pool that keeps idle clients',
+      (url) => ({ pool: new pg.Pool({ connectionString: url, idleTimeoutMillis: 0 }) }),
+    ],
+  ])('on PostgreSQL, with %s', (_, source) => {
+    it('of locks', () =>
+      expectKeepAlives(postgresServer, (url) => locks(postgresStore({ ...source(url), ...patient }))));
+    it('of records', () =>
+      expectKeepAlives(postgresServer, (url) => records(postgresRecords({ ...source(url), ...patient }))));
+  });
+
+  describe.each<[string, (url: string) => object]>([
+    ['a URL', (connection) => ({ connection })],
+    // The settings in the manual of mysql2. A delay of 0 means the system's default.
+    ['a pool', (uri) => ({ pool: mysql.createPool({ uri, enableKeepAlive: true, keepAliveInitialDelay: 0 }) })],
+    ['a stream', (uri) => ({ connection: { uri, stream: () => connect(Number(new URL(uri).port), '127.0.0.1') } })],
+    // Only MySQL creates a certificate for itself.
+    ['TLS, if the server has it', (uri) => ({ connection: { uri, ssl: onMysql && { rejectUnauthorized: false } } })],
+  ])('on MySQL, with %s', (_, source) => {
+    it('of locks', () => expectKeepAlives(mysqlServer, (url) => locks(mysqlStore({ ...source(url), ...patient }))));
+    it('of records', () =>
+      expectKeepAlives(mysqlServer, (url) => records(mysqlRecords({ ...source(url), ...patient }))));
+  });
+});
