@@ -88,6 +88,7 @@ export declare class Surroundings {
 
 export declare class ConfigModule {}
 export declare class ConfigService {
+  get(name: string): string | undefined;
   getOrThrow(name: string): string;
 }
 export declare function Transactional(): MethodDecorator;

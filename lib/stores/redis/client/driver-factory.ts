@@ -20,14 +20,19 @@ import type { RedisDriver } from './redis-driver.js';
 /** The address of a Unix socket: `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
 const SOCKET_URL = /^(?:unix:\/\/([^/?#]*@)?)?(\/[^/@?#][^@?#]*)(?:\?db=(\d+))?$/;
 
+const DEFAULT_PORT = 6379;
+
 /** The URL format of a single Redis server. */
 export const REDIS_URL: ServerUrl = {
   protocols: ['redis:', 'rediss:'],
   hostless: SOCKET_URL,
   example: 'redis://user:password@host:6379/0, or rediss:// for TLS',
-  // Otherwise, the client would send `SELECT NaN` and continue in the wrong database.
-  problem: ({ pathname }) =>
-    /^(\/\d*)?$/.test(pathname) ? undefined : 'must name the database by its number, such as /0, or omit it',
+  problem({ hostname, pathname }) {
+    // The client would connect to localhost.
+    if (hostname === '') return 'has no host';
+    // The client would send `SELECT NaN` and continue in the wrong database.
+    return /^(\/\d*)?$/.test(pathname) ? undefined : 'must name the database by its number, such as /0, or omit it';
+  },
 };
 
 const installed: ClientPackages = {
@@ -57,16 +62,19 @@ const installed: ClientPackages = {
   ),
 };
 
-/** The settings of a store's connections: the user's client, or a URL and options. */
+/** The settings of a store's connections: the user's client, or what the store creates one from. */
 export type ClientSource<C extends RedisClient | RedisGroup> =
   { readonly client: C } | Pick<UrlOptions, 'url' | 'options'>;
+
+type ClientOptions = Readonly<Record<string, unknown>>;
 
 interface UrlOptions {
   /** The factory that is named in error messages. @default 'redisStore' */
   readonly callSite?: string;
-  readonly url: string;
+  /** Absent if `options` has the address. */
+  readonly url?: string | undefined;
   /** The user's options for the client library. */
-  readonly options: Readonly<Record<string, unknown>>;
+  readonly options: ClientOptions;
   /** The connection timeout, in ms. */
   readonly connectTimeout: number;
 }
@@ -104,30 +112,44 @@ export async function closeDriver(driver: RedisDriver, timeout: number): Promise
 
 /** Creates an unconnected client from whichever package is installed, preferring ioredis. */
 export async function clientForUrl(options: UrlOptions, packages: ClientPackages = installed): Promise<RedisClient> {
-  const { callSite = 'redisStore' } = options;
-  const advice = 'a url needs a client. Install ioredis or redis, or pass a client.';
+  const { callSite = 'redisStore', url } = options;
+  const advice = `a ${url === undefined ? 'host' : 'url'} needs a client. Install ioredis or redis, or pass a client.`;
   const found = await findPackage(callSite, [packages.ioredis, packages.redis], advice);
   if (found instanceof LockOptionsError) throw found;
   const { name, names } = found;
   try {
     return name === 'ioredis' ? createIoredis(names, options) : createNodeRedis(names, options);
   } catch (error) {
-    const reason = (error as Error).message.replaceAll(options.url, 'the url');
+    const { message } = error as Error;
+    const reason = url === undefined ? message : message.replaceAll(url, 'the url');
     throw new LockOptionsError(`${callSite}: ${name} rejected the url or the options: ${reason}`);
   }
 }
 
 function createIoredis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
-  const { Redis } = names as { Redis: new (url: string, options: object) => IoredisClient };
+  const { Redis } = names as { Redis: new (...args: [string, object] | [object]) => IoredisClient };
+  const own = { connectTimeout, ...options, lazyConnect: true };
+  if (url === undefined) return new Redis(own);
   const { url: address, ...path } = splitSocket(url);
-  return new Redis(address, { ...path, connectTimeout, ...options, lazyConnect: true });
+  return new Redis(address, { ...path, ...own });
 }
 
 function createNodeRedis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
   const { createClient } = names as { createClient: (options: object) => RedisClient };
+  if (url === undefined) return createClient(withSocket(forNodeRedis(options), { connectTimeout }));
   const { url: address, ...path } = splitSocket(url);
-  const socket = { ...path, connectTimeout, ...(options['socket'] as object | undefined) };
-  return createClient({ ...options, url: address, socket });
+  return createClient(withSocket({ ...options, url: address }, { ...path, connectTimeout }));
+}
+
+/** Adds defaults to the `socket` of the options of node-redis. */
+function withSocket(options: ClientOptions, defaults: object): ClientOptions {
+  return { ...options, socket: { ...defaults, ...(options['socket'] as object | undefined) } };
+}
+
+/** Converts an address from the format of ioredis. node-redis would ignore it, and connect to localhost. */
+function forNodeRedis({ host, port = DEFAULT_PORT, db, tls, ...others }: ClientOptions): ClientOptions {
+  const secure = tls ? { ...(tls as object), tls: true } : {};
+  return withSocket({ database: db, ...others }, { host, port: Number(port), ...secure });
 }
 
 /** Converts the address of a Unix socket to what both libraries accept: a `redis:` URL whose host a path overrides. */

@@ -48,6 +48,8 @@ export class RedisConnection {
     /** The time that a request waits for the connection, and then for its reply, in ms. */
     readonly timeout: number,
     batch: BatchScript,
+    /** The keys that the store needs, for the error of an ACL that denies one. See {@link keyPatternOf}. */
+    private readonly keyPattern?: string,
   ) {
     this.readiness = new Readiness(driver);
     this.#uncached.add(batch);
@@ -122,7 +124,7 @@ export class RedisConnection {
   async *scan(start: string): AsyncGenerator<string[]> {
     await this.ready(undefined);
     const { keyPrefix } = this.driver;
-    const escaped = ((keyPrefix ?? '') + start).replace(/[*?[\]\\]/g, '\\$&');
+    const escaped = escapeGlob((keyPrefix ?? '') + start);
     const pattern = keyPrefix === undefined ? `*${escaped}*` : `${escaped}*`;
     for (const node of await this.request(() => this.driver.masters())) {
       let cursor = '0';
@@ -260,6 +262,15 @@ export class RedisConnection {
     const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);
     if (moved && key !== undefined) this.driver.relocate?.(key);
-    return toLockError(error, address, { script, retryable: moved || undefined });
+    return toLockError(error, address, { script, retryable: moved || undefined, keyPattern: this.keyPattern });
   }
+}
+
+/** Returns the ACL pattern for the names that start with `start`, to which the client adds its `keyPrefix`. */
+export function keyPatternOf({ keyPrefix = '' }: RedisDriver, start: string): string {
+  return `~${escapeGlob(keyPrefix + start)}*`;
+}
+
+function escapeGlob(text: string): string {
+  return text.replace(/[*?[\]\\]/g, '\\$&');
 }

@@ -6,6 +6,10 @@ const SCRIPT_CHECK = /bad lua script for redis cluster/i;
 // Before Redis 5, a script cannot write after TIME.
 const OUTDATED = /Write commands not allowed after non deterministic commands/;
 
+// The wording depends on the version of Redis, and on whether the script has declared the key.
+const KEY_DENIED =
+  /no permissions to access (one of the keys|a key|the '.*' key)|can't access at least one of the keys/i;
+
 // Errors that a retry cannot fix until the configuration changes.
 const PERMANENT = [
   // Before Redis 7, the code of an error in a script follows the script's line number.
@@ -80,19 +84,27 @@ export function isMoved(error: unknown): boolean {
   return /^(MOVED|ASK|TRYAGAIN)\b/.test(messageOf(error));
 }
 
+/** What is known about the request that has failed. */
+interface FailedRequest {
+  readonly script?: RedisScript | undefined;
+  readonly retryable?: boolean | undefined;
+  /** The keys that the store needs, in the notation of an ACL. */
+  readonly keyPattern?: string | undefined;
+}
+
 /** Converts an error of a client library to a {@link LockStoreError}. */
 export function toLockError(
   error: unknown,
   address: string,
-  {
-    script,
-    retryable = !isPermanent(error),
-  }: { script?: RedisScript | undefined; retryable?: boolean | undefined } = {},
+  { script, retryable = !isPermanent(error), keyPattern }: FailedRequest = {},
 ): LockStoreError {
   if (error instanceof LockStoreError) return error;
   const text = messageOf(error);
   const command = script ? commandOf(text, script) : '';
-  const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '';
+  const advice =
+    keyPattern !== undefined && KEY_DENIED.test(text)
+      ? ` (the ACL of the Redis user must allow the keys ${keyPattern})`
+      : (ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '');
   return new LockStoreError(`redis at ${address}: ${text}${command}${advice}`, {
     cause: sanitized(error),
     retryable,

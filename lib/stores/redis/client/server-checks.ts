@@ -130,6 +130,25 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
   return isReady ? 'ready' : 'connecting';
 }
 
+/** Returns the value of a field in the reply to INFO, or an empty string. */
+export function infoField(info: string, name: string): string {
+  return new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
+}
+
+/**
+ * Returns a warning if the server evicts keys when its memory is full.
+ *
+ * @param memory the section `memory` of INFO
+ */
+export function evictionWarning(memory: string, address: string, keeps: 'locks' | 'records'): string | undefined {
+  const policy = infoField(memory, 'maxmemory_policy');
+  if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return undefined;
+  return (
+    `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
+    `${keeps === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`
+  );
+}
+
 /**
  * Returns a section of INFO from the node that serves `key`, or an empty string if the server refuses the command.
  *

@@ -2,11 +2,11 @@
 export class RedlockKeys {
   readonly #prefix: string;
   /** Whether the prefix is empty. Keys then match those of the `redlock` package, and values carry no label. */
-  readonly #isPlain: boolean;
+  readonly isPlain: boolean;
 
   constructor(prefix: string) {
-    this.#isPlain = prefix === '';
-    this.#prefix = this.#isPlain ? '' : `${prefix}:`;
+    this.isPlain = prefix === '';
+    this.#prefix = this.isPlain ? '' : `${prefix}:`;
   }
 
   lock(key: string): string {
@@ -25,7 +25,7 @@ export class RedlockKeys {
    * also 0.
    */
   value(owner: string, round: number, label: string): string {
-    if (!this.#isPlain && label !== '') return `${owner}:${round}:${label}`;
+    if (!this.isPlain && label !== '') return `${owner}:${round}:${label}`;
     return round === 0 ? owner : `${owner}:${round}`;
   }
 }

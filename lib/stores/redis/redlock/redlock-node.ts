@@ -5,13 +5,20 @@ import { inChunks } from '../../../utils/in-chunks.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import { closeDriver, type ClientSource } from '../client/driver-factory.js';
 import type { RedisClient } from '../client/redis-client.js';
-import { RedisConnection, type CallOptions } from '../client/redis-connection.js';
+import { keyPatternOf, RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
 import { wholeMs, type RedisScript } from '../client/redis-script.js';
 import { clusteredArgument, renewScript } from '../client/common-scripts.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import { detectHashSlots, PROBE_TTL_MS, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
+import {
+  detectHashSlots,
+  evictionWarning,
+  PROBE_TTL_MS,
+  readInfo,
+  requireSameDatabase,
+  slotsScript,
+} from '../client/server-checks.js';
 import type { RedlockKeys } from './redlock-keys.js';
 import { CALL_SITE } from './redlock-options.js';
 import {
@@ -76,6 +83,8 @@ export class NodeFailure extends Error {
  */
 export class RedlockNode {
   readonly subscriptions: Subscriptions;
+  /** A problem in the server's configuration that can cause votes to be lost. Set by the start-up check. */
+  warning: string | undefined;
   readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
   /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
@@ -87,9 +96,12 @@ export class RedlockNode {
     private readonly driver: RedisDriver,
     private readonly settings: NodeSettings,
   ) {
-    this.#connection = new RedisConnection(driver, settings.nodeTimeout, voteBatch);
-    this.#problem = this.#error('has not been reached yet');
     const { nodeTimeout, pollInterval, keys, warn } = settings;
+    const keyPattern = keys.isPlain
+      ? `${keyPatternOf(driver, 'probe')} for the start-up check, and those that the application locks`
+      : keyPatternOf(driver, keys.lock(''));
+    this.#connection = new RedisConnection(driver, nodeTimeout, voteBatch, keyPattern);
+    this.#problem = this.#error('has not been reached yet');
     const timeout = Math.max(nodeTimeout, MIN_ECHO_TIMEOUT_MS);
     this.subscriptions = new Subscriptions(this.#connection, { timeout, pollInterval, key: keys.lock('probe'), warn });
   }
@@ -195,7 +207,6 @@ export class RedlockNode {
       (probes) => this.#run(slotsScript, probes, [], probing),
       'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client.',
     );
-    // A proxy may not report a run ID.
     const runId = await this.#run(identityScript, ['probe'], [], probing);
     const other = seen.get(runId ?? '') ?? this;
     if (other !== this) {
@@ -219,15 +230,18 @@ export class RedlockNode {
     await this.#withdraw(key, owner, 0, probing);
     await this.subscriptions.open(keys.channel(key), { onMessage: () => undefined });
     this.subscriptions.unsubscribe(keys.channel(key));
-    // A server without pub/sub may be twemproxy, on which this throws.
-    if (!this.subscriptions.isLive) await readInfo(this.#connection, keys.lock(key), 'server', timeout);
+    const memory = await readInfo(this.#connection, keys.lock(key), 'memory', timeout);
+    this.warning = evictionWarning(memory, this.address, 'locks');
   }
 
   /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
   #requireChecked(): void {
     if (!this.#problem) return;
     if (systemClock.now() > this.#checkedAt + MIN_CHECK_INTERVAL_MS) {
-      this.#check(this.settings.nodeTimeout).catch(() => undefined);
+      this.#check(this.settings.nodeTimeout).then(
+        () => this.warning && this.settings.warn(this.warning),
+        () => undefined,
+      );
     }
     throw new NodeFailure(this.#problem, false);
   }

@@ -41,7 +41,8 @@ export interface RedlockStoreOptions {
    * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`,
    * the Redis key is the lock key itself, as in the `redlock` package, and the holder's label is not stored.
    *
-   * End it with a colon if Nest's cache uses the same database, because `cache.clear()` deletes keys without `::`.
+   * If Nest's cache uses the same database, end the prefix with a colon, and do not reuse the cache's namespace.
+   * `cache.clear()` deletes the keys that start with `<namespace>::`, or without a namespace, those without `::`.
    *
    * @default 'lock:', or '' with `redlock`
    */

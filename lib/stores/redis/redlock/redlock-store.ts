@@ -170,7 +170,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
 
 /** The nodes and subscriptions of an open store. */
 class RedlockResources implements ClientResources {
-  /** Start-up warnings about a single-node setup, or about nodes that cannot vote yet. */
+  /** Start-up warnings about a single-node setup, nodes that cannot vote yet, or nodes that evict keys. */
   warnings: readonly string[] = [];
   readonly locks: RedlockLocks;
   readonly wakeUps: RedlockWakeUps;
@@ -233,16 +233,15 @@ class RedlockResources implements ClientResources {
     if (wrong) throw wrong.cause;
     if (!quorum.hasQuorum) throw noQuorum(quorum);
     const spare = quorum.replies.length - quorum.majority;
-    if (this.nodes.length === 1) this.warnings = [SINGLE_NODE_WARNING];
-    else
-      this.warnings = this.nodes.flatMap((node, index) => {
-        const vote = quorum.votes[index];
-        if (vote && 'reply' in vote) return [];
-        const { message } = vote?.cause ?? node.startUpProblem;
-        return (
-          `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
-          `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`
-        );
-      });
+    const ofNodes = this.nodes.flatMap((node, index) => {
+      const vote = quorum.votes[index];
+      if (vote && 'reply' in vote) return node.warning ?? [];
+      const { message } = vote?.cause ?? node.startUpProblem;
+      return (
+        `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
+        `${spare === 0 ? 'none' : spare} may fail. Later lock requests check the node again.`
+      );
+    });
+    this.warnings = this.nodes.length === 1 ? [SINGLE_NODE_WARNING, ...ofNodes] : ofNodes;
   }
 }

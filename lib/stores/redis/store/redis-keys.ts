@@ -9,27 +9,30 @@ import { slotOf } from '../client/redis-client.js';
  * Every key contains `::`, because `clear()` of Keyv, on which Nest's cache is built, deletes all strings without it.
  */
 export class RedisKeys {
+  /** The common prefix of all keys. */
+  readonly start: string;
   /** The common prefix of all locks, queues and holder hashes. */
-  readonly #start: string;
+  readonly #lockPrefix: string;
   readonly #counters: FenceCounters | undefined;
   readonly #counter: string;
   /** The prefix of the per-process wake-up channels. Clients do not add their `keyPrefix` to channels. */
   readonly wake: string;
 
   constructor(prefix: string, { clustered }: { readonly clustered: boolean }) {
-    this.#start = `{${prefix}::`;
+    this.start = `{${prefix}`;
+    this.#lockPrefix = `{${prefix}::`;
     this.#counters = clustered ? new FenceCounters(prefix) : undefined;
     this.#counter = `{${prefix}}::fence`;
     this.wake = `${prefix}:wake:`;
   }
 
   lock(key: string): string {
-    return `${this.#start}${key}}`;
+    return `${this.#lockPrefix}${key}}`;
   }
 
   /** Returns the name prefix of all locks whose keys start with `start`. */
   lockStart(start: string): string {
-    return this.#start + start;
+    return this.#lockPrefix + start;
   }
 
   /**
@@ -37,17 +40,17 @@ export class RedisKeys {
    * client's `keyPrefix`.
    */
   keyOf(name: string): string | undefined {
-    const at = name.indexOf(this.#start);
-    return at >= 0 && name.endsWith('}') ? name.slice(at + this.#start.length, -1) : undefined;
+    const at = name.indexOf(this.#lockPrefix);
+    return at >= 0 && name.endsWith('}') ? name.slice(at + this.#lockPrefix.length, -1) : undefined;
   }
 
   queue(key: string): string {
-    return `${this.#start}${key}}:queue`;
+    return `${this.#lockPrefix}${key}}:queue`;
   }
 
   /** Returns the name of the hash that lists the holders of a shared lock. */
   holders(key: string): string {
-    return `${this.#start}${key}}:holders`;
+    return `${this.#lockPrefix}${key}}:holders`;
   }
 
   /**

@@ -1,7 +1,9 @@
 import {
+  isObject,
   nested,
   optionError,
   readOptions,
+  requireHostAndPort,
   rules,
   serverUrl,
   type Duration,
@@ -21,7 +23,7 @@ import {
 } from '../client/redis-client.js';
 import type { WaitReplicas } from './redis-replicas.js';
 
-/** The options of {@link redisStore}. Exactly one of `client` and `url` is required. */
+/** The options of {@link redisStore}. Exactly one of `client`, `url` and `options.host` is required. */
 export interface RedisStoreOptions {
   /**
    * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
@@ -36,8 +38,13 @@ export interface RedisStoreOptions {
    * A `redis://` or `rediss://` URL. The store creates its own ioredis or node-redis client, and closes it at shutdown.
    */
   readonly url?: string | URL | undefined;
-  /** Additional options for the client library, such as `tls`. Only with `url`. */
-  readonly options?: Readonly<Record<string, unknown>> | undefined;
+  /**
+   * Without `url`: the address, as `{ host, port, username, password, db, tls }`. These have the format of ioredis, and
+   * also work with node-redis. `port` defaults to 6379 if it is left out, and may be a string.
+   *
+   * All other options, and all options with `url`, have the format of the installed client library.
+   */
+  readonly options?: object | undefined;
   /** The prefix of all keys and channels. Processes with the same prefix share their locks. @default 'lock' */
   readonly prefix?: string | undefined;
   /**
@@ -69,7 +76,8 @@ export interface RedisStoreOptions {
 
 const SHAPE = {
   callSite: 'redisStore',
-  example: "{ url: 'redis://localhost:6379' }, or { client } with a client of your own",
+  example:
+    "{ url: 'redis://localhost:6379' }, { options: { host, port, password } }, or { client } with a client of your own",
   either: ['client', 'url'],
   onlyWithAddress: { options: 'A client has its own' },
 } as const;
@@ -100,14 +108,34 @@ export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'ur
 
 /** @throws LockOptionsError */
 export function readRedisOptions(given: RedisStoreOptions, callSite: string = SHAPE.callSite): RedisSettings {
-  const { client, url, options, waitReplicas, ...settings } = readOptions({ ...SHAPE, callSite }, RULES, given);
+  const hasHostOnly = isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
+  const shape = hasHostOnly ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
+  const { client, url, options, waitReplicas, ...settings } = readOptions(shape, RULES, given);
+  if (hasHostOnly) requireAddress(options, callSite);
   if (waitReplicas) refuseKeyPrefix(client);
   return {
     ...settings,
-    source: client === undefined ? { url: url as string, options } : { client },
+    source: client === undefined ? { url, options } : { client },
     waitReplicas: waitReplicas || undefined,
     isFailoverAcknowledged: waitReplicas !== undefined,
   };
+}
+
+/** @throws LockOptionsError unless `options` has an address that means the same to both client libraries */
+function requireAddress(options: Readonly<Record<string, unknown>>, callSite: string): void {
+  requireHostAndPort(options, 'options', callSite);
+  // ioredis ignores these, and would lock in another database or send the password without TLS.
+  const foreign = ['url', 'socket', 'database'].find((name) => options[name] !== undefined);
+  if (foreign !== undefined) {
+    throw optionError(
+      callSite,
+      `options.${foreign} is an option of node-redis, which cannot be combined with options.host. ` +
+        'Write { host, port, username, password, db, tls }, or pass a client',
+    );
+  }
+  const { db = 0 } = options;
+  if (/^\d+$/.test(String(db))) return;
+  throw optionError(callSite, `options.db is ${show(db)}, but must be the number of a database`);
 }
 
 function refuseKeyPrefix(client: object | undefined): void {

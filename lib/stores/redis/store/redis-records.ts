@@ -120,6 +120,7 @@ class RedisRecords implements RecordStore {
     const profile = {
       keeps: 'records' as const,
       batch: recordBatch,
+      keyStart: `${this.#channel}:`,
       probeName: `${this.#channel}:probe`,
       warn: (warning: string) => this.onWarning?.(warning),
     };

@@ -3,10 +3,17 @@ import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
-import { RedisConnection } from '../client/redis-connection.js';
+import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
 import type { RedisDriver } from '../client/redis-driver.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import { detectHashSlots, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
+import {
+  detectHashSlots,
+  evictionWarning,
+  infoField,
+  readInfo,
+  requireSameDatabase,
+  slotsScript,
+} from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
 
 /** What the lock store and the record store do differently. */
@@ -14,6 +21,8 @@ interface StoreProfile {
   /** What the store keeps, for messages. */
   readonly keeps: 'locks' | 'records';
   readonly batch: BatchScript;
+  /** What the names of all keys of the store start with. */
+  readonly keyStart: string;
   /** The name of a key that the store's Redis user may access. */
   readonly probeName: string;
   readonly warn: (warning: string) => void;
@@ -48,7 +57,8 @@ export class RedisServer {
   ): Promise<T> {
     const { source, connectTimeout } = settings;
     const driver = await driverFor(source, settings);
-    const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch);
+    const keyPattern = keyPatternOf(driver, profile.keyStart);
+    const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch, keyPattern);
     let server: RedisServer | undefined;
     try {
       const opened = connection.readiness.wait({ timeout: connectTimeout, onRetry }).then(() => {
@@ -88,18 +98,11 @@ export class RedisServer {
   async warnings(): Promise<string[]> {
     const { connection } = this;
     const { keeps, probeName } = this.profile;
-    const sections = ['memory', 'replication'].map((section) => readInfo(connection, probeName, section));
-    const info = (await Promise.all(sections)).join('\n');
-    const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
-    const warnings: string[] = [];
-    const policy = field('maxmemory_policy');
-    if (Number(field('maxmemory')) > 0 && policy !== '' && policy !== 'noeviction') {
-      warnings.push(
-        `redis at ${connection.address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-          `${keeps === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`,
-      );
-    }
-    const replicas = Number(field('connected_slaves'));
+    const info = (section: string) => readInfo(connection, probeName, section);
+    const [memory, replication] = await Promise.all([info('memory'), info('replication')]);
+    const eviction = evictionWarning(memory, connection.address, keeps);
+    const warnings = eviction === undefined ? [] : [eviction];
+    const replicas = Number(infoField(replication, 'connected_slaves'));
     if (replicas > 0 && keeps === 'locks' && !this.settings.isFailoverAcknowledged) {
       warnings.push(
         `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +

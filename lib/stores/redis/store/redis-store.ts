@@ -185,7 +185,13 @@ class RedisResources implements ClientResources {
   /** Connects, probes the server and subscribes. Closes the connections if that fails. */
   static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
     const names = new RedisKeys(settings.prefix, { clustered: false });
-    const profile = { keeps: 'locks', batch: lockBatch, probeName: names.lock('probe'), warn } as const;
+    const profile = {
+      keeps: 'locks',
+      batch: lockBatch,
+      keyStart: names.start,
+      probeName: names.lock('probe'),
+      warn,
+    } as const;
     return RedisServer.open(settings, profile, opening, async (server) => {
       await server.detectHashSlots((key) => names.lock(key));
       const resources = new RedisResources(server, settings, new RedisKeys(settings.prefix, server.driver));
