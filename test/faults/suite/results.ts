@@ -63,7 +63,7 @@ export interface Table<R> {
   readonly row: (result: R) => string;
 }
 
-const tableOf = <R>(columns: Columns<R>): Table<R> => ({
+export const tableOf = <R>(columns: Columns<R>): Table<R> => ({
   header: [Object.keys(columns), Object.keys(columns).map(() => '---')].map(row).join('\n'),
   row: (result) => row(Object.values(columns).map((cell) => cell(result) ?? 'n/a')),
 });

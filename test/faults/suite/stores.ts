@@ -47,8 +47,7 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
     case 'zookeeper':
       return zookeeperStore({
         connectionString: config.urls.join(','),
-        sessionTimeout: shortSessions ? '2s' : undefined,
-        tickTime: '500ms',
+        ...(shortSessions && { sessionTimeout: '2s', tickTime: '500ms' }),
       });
     case 'sqlite':
       return sqliteStore({ filename: config.filename });
