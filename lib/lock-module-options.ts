@@ -46,7 +46,8 @@ export interface LockModuleOptions extends Omit<
   readonly defaultStore?: string;
   /**
    * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
-   * unreachable. Default `false`.
+   * unreachable. It does not cover `IdempotencyModule`, which always opens its record stores at bootstrap. Default
+   * `false`.
    */
   readonly lazyConnect?: boolean;
   /**

@@ -36,6 +36,14 @@ export function pinned(name: string): string {
   return `${name}@${version}`;
 }
 
+/** Returns the package that installs a major version of Node.js as `node_modules/node-<major>/bin/node`. */
+export function nodePackage(major: number): string {
+  // The packages that the `node` package selects from. Installing them directly needs no install script.
+  const os = process.platform === 'win32' ? 'win' : process.platform;
+  const name = `${os === 'darwin' && process.arch === 'arm64' ? 'node-bin' : 'node'}-${os}-${process.arch}`;
+  return `node-${major}@npm:${name}@${major}`;
+}
+
 /** Consumers must work without the flags and module paths of this test run. */
 export const USER_ENVIRONMENT = { ...process.env, NODE_OPTIONS: undefined, NODE_PATH: undefined, NODE_ENV: undefined };
 

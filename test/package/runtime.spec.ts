@@ -6,6 +6,7 @@ import { examples } from '../support/documentation.js';
 import {
   NEST_MAJORS,
   NEST_VERSIONS,
+  nodePackage,
   OPTIONAL_PEERS,
   pinned,
   run,
@@ -28,17 +29,13 @@ const COVERING_PAIRS = [
   { nest: 12, node: 24 },
 ];
 
-// The packages that the `node` package selects from. Installing them directly needs no install script.
-const os = process.platform === 'win32' ? 'win' : process.platform;
-const NODE_PACKAGE = `${os === 'darwin' && process.arch === 'arm64' ? 'node-bin' : 'node'}-${os}-${process.arch}`;
-
 const EXPORTS = JSON.stringify({ subpaths: SUBPATHS, peers: OPTIONAL_PEERS });
 const JEST = ['../node_modules/jest/bin/jest.js', '--runInBand', '--cacheDirectory=../jest-cache', '--runTestsByPath'];
 const VM_MODULES = '--experimental-vm-modules';
 
 beforeAll(async () => {
   // Installed above the projects, so that all of them find the runners.
-  const binaries = NODE_MAJORS.map((node) => `node-${node}@npm:${NODE_PACKAGE}@${node}`);
+  const binaries = NODE_MAJORS.map(nodePackage);
   await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...binaries]);
   for (const nest of NEST_MAJORS) {
     const { core, schedule } = NEST_VERSIONS[nest];

@@ -1,0 +1,48 @@
+// Runs the schema generator and the migrator of MikroORM with the settings in "SQL libraries".
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { cpSync, writeFileSync } from 'node:fs';
+import { MysqlServer } from '../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../tools/servers/postgres-server.js';
+import { examples } from '../support/documentation.js';
+import { nodePackage, pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
+
+jest.setTimeout(TIMEOUT_MS);
+const sandbox = useSandbox();
+const [postgres, mysql] = await Promise.all([PostgresServer.start(), MysqlServer.start()]);
+afterAll(() => Promise.all([postgres.stop(), mysql.stop()]));
+
+const [skipTables, ignoreRoutines, ignoreSchema] = examples('js')
+  .filter(({ file, code }) => file === 'docs/guides/sql-libraries.md' && code.includes('schemaGenerator'))
+  .map(({ code }) => code) as [string, string, string];
+
+// Version 7 needs Node.js 22.
+beforeAll(() => sandbox.install('.', [nodePackage(22)]));
+
+describe.each([
+  ['6.6.17', skipTables],
+  ['7.2.16', ignoreRoutines],
+])('MikroORM %s', (version, onPostgres) => {
+  beforeAll(async () => {
+    const orm = ['core', 'migrations', 'mysql', 'postgresql'].map((name) => `@mikro-orm/${name}@${version}`);
+    const peers = ['@nestjs/common', '@nestjs/core', 'reflect-metadata', 'rxjs'].map(pinned);
+    await sandbox.install(version, [sandbox.tarball, ...orm, ...peers]);
+    cpSync('test/package/consumers/mikro-orm.mjs', sandbox.path(version, 'mikro-orm.mjs'));
+  });
+
+  /** Returns the DROP statements of `schema:update` and of `migration:create`. */
+  async function drops(config: string, args: readonly string[]): Promise<unknown> {
+    writeFileSync(sandbox.path(version, 'config.mjs'), config);
+    const node = sandbox.path('node_modules/node-22/bin/node');
+    return JSON.parse(await run(node, ['mikro-orm.mjs', './config.mjs', ...args], sandbox.path(version)));
+  }
+
+  test.each([
+    ['MySQL', skipTables, [mysql.url]],
+    ['PostgreSQL', onPostgres, [postgres.url]],
+    ['PostgreSQL with a separate schema', ignoreSchema, [postgres.url, 'locks']],
+  ])('on %s drops the tables by default, and nothing with the documented settings', async (_, config, args) => {
+    const lockTable = expect.arrayContaining([expect.stringMatching(/^drop table .*distributed_lock\b/)]);
+    expect(await drops('export default {};', args)).toEqual([lockTable, lockTable]);
+    expect(await drops(config, args)).toEqual([[], []]);
+  });
+});
