@@ -44,7 +44,11 @@ export class InspectedApp {
     private readonly store: LockStore,
   ) {}
 
-  static async start(adapter: AbstractHttpAdapter, store: LockStore, options: LockInspectorOptions = {}): Promise<InspectedApp> {
+  static async start(
+    adapter: AbstractHttpAdapter,
+    store: LockStore,
+    options: LockInspectorOptions = {},
+  ): Promise<InspectedApp> {
     @Module({
       imports: [
         LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }),

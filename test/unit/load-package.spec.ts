@@ -4,7 +4,7 @@ import { win32 } from 'node:path';
 import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.js';
 import { ownClients } from '../../lib/stores/coordination/etcd/etcd-client.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-client.js';
-import { clientForUrl as redisClient } from '../../lib/stores/redis/client/driver-factory.js';
+import { ownClient as redisClient } from '../../lib/stores/redis/client/driver-factory.js';
 import { ownPool as mysqlPool } from '../../lib/stores/sql/mysql/mysql-driver.js';
 import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-driver.js';
 import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';

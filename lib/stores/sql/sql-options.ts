@@ -77,7 +77,7 @@ export function connection(url: ServerUrl, fromUrl: (url: string) => DriverConfi
 /** The options of pg and mysql2 that take the place of `host`. */
 const OTHER_ADDRESSES = ['connectionString', 'uri', 'socketPath', 'stream'];
 
-/** Refuses an address that is written but unset. Options without any are left to the driver, which may read `PGHOST`. */
+/** Refuses an address option whose value is unset. Without any such option, the driver may read `PGHOST`. */
 function requireAddress(config: DriverConfig, name: string, callSite: string): void {
   if (OTHER_ADDRESSES.some((option) => config[option])) return;
   const unset = OTHER_ADDRESSES.find((option) => option in config);

@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient } from 'redis';
 import { createClient as createClient5 } from 'redis5';
-import { clientForUrl } from '../../../lib/stores/redis/client/driver-factory.js';
+import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -50,7 +50,7 @@ describe.each([
   ['node-redis 5', missing('ioredis'), { names: { createClient: createClient5 } }],
 ])('if only %s is installed, the options', (_, ioredis, redis) => {
   async function connect(options: Record<string, unknown>): Promise<void> {
-    const client = await clientForUrl(
+    const client = await ownClient(
       { options, connectTimeout: 10_000 },
       {
         ioredis: { name: 'ioredis', exports: 'Redis', load: async () => ioredis },

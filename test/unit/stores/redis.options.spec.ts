@@ -5,7 +5,7 @@ import RedisMock from 'ioredis-mock';
 import { createClient, createClientPool, createCluster, createSentinel } from 'redis';
 import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
-import { clientForUrl } from '../../../lib/stores/redis/client/driver-factory.js';
+import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { readRedisOptions } from '../../../lib/stores/redis/store/redis-options.js';
 
@@ -103,7 +103,7 @@ describe('a client created by the store', () => {
   const settings = { url, options: {}, connectTimeout: 100 };
 
   it('uses ioredis if it is installed', async () => {
-    expect(await clientForUrl(settings)).toBeInstanceOf(Redis);
+    expect(await ownClient(settings)).toBeInstanceOf(Redis);
   });
 
   it('names what tests should use if ioredis is replaced with ioredis-mock', async () => {
@@ -112,17 +112,17 @@ describe('a client created by the store', () => {
       minimum: { version: '5.3', exports: 'Redis' },
     };
     const packages = { ioredis: mocked, redis: loaded('redis', 'createClient', { failure: missing }) };
-    await expect(clientForUrl(settings, packages)).rejects.toThrow('use testLocks()');
+    await expect(ownClient(settings, packages)).rejects.toThrow('use testLocks()');
   });
 
   it('falls back to node-redis', async () => {
-    const client = await clientForUrl(settings, { ioredis, redis });
+    const client = await ownClient(settings, { ioredis, redis });
     expect(client).toMatchObject({ isReady: false });
     (client as { destroy(): void }).destroy();
   });
 
   it('does not reveal the password if its library rejects the options', async () => {
-    const made = clientForUrl(
+    const made = ownClient(
       { ...settings, url: 'redis://user:hunter2@localhost', options: { socket: { tls: true } } },
       { ioredis, redis },
     );

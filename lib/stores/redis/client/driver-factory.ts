@@ -64,11 +64,11 @@ const installed: ClientPackages = {
 
 /** The settings of a store's connections: the user's client, or what the store creates one from. */
 export type ClientSource<C extends RedisClient | RedisGroup> =
-  { readonly client: C } | Pick<UrlOptions, 'url' | 'options'>;
+  { readonly client: C } | Pick<OwnClientOptions, 'url' | 'options'>;
 
 type ClientOptions = Readonly<Record<string, unknown>>;
 
-interface UrlOptions {
+interface OwnClientOptions {
   /** The factory that is named in error messages. @default 'redisStore' */
   readonly callSite?: string;
   /** Absent if `options` has the address. */
@@ -91,9 +91,9 @@ interface ClientPackages {
  */
 export async function driverFor(
   source: ClientSource<RedisClient | RedisGroup>,
-  settings: Omit<UrlOptions, 'url' | 'options'> & RecoverySettings,
+  settings: Omit<OwnClientOptions, 'url' | 'options'> & RecoverySettings,
 ): Promise<RedisDriver> {
-  const template = 'client' in source ? source.client : await clientForUrl({ ...settings, ...source });
+  const template = 'client' in source ? source.client : await ownClient({ ...settings, ...source });
   return new RecoveringDriver(() => driverOf(template), settings);
 }
 
@@ -111,7 +111,7 @@ export async function closeDriver(driver: RedisDriver, timeout: number): Promise
 }
 
 /** Creates an unconnected client from whichever package is installed, preferring ioredis. */
-export async function clientForUrl(options: UrlOptions, packages: ClientPackages = installed): Promise<RedisClient> {
+export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { callSite = 'redisStore', url } = options;
   const advice = `a ${url === undefined ? 'host' : 'url'} needs a client. Install ioredis or redis, or pass a client.`;
   const found = await findPackage(callSite, [packages.ioredis, packages.redis], advice);
@@ -126,7 +126,7 @@ export async function clientForUrl(options: UrlOptions, packages: ClientPackages
   }
 }
 
-function createIoredis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
+function createIoredis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { Redis } = names as { Redis: new (...args: [string, object] | [object]) => IoredisClient };
   const own = { connectTimeout, ...options, lazyConnect: true };
   if (url === undefined) return new Redis(own);
@@ -134,7 +134,7 @@ function createIoredis(names: object, { url, options, connectTimeout }: UrlOptio
   return new Redis(address, { ...path, ...own });
 }
 
-function createNodeRedis(names: object, { url, options, connectTimeout }: UrlOptions): RedisClient {
+function createNodeRedis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { createClient } = names as { createClient: (options: object) => RedisClient };
   if (url === undefined) return createClient(withSocket(forNodeRedis(options), { connectTimeout }));
   const { url: address, ...path } = splitSocket(url);
@@ -148,7 +148,7 @@ function withSocket(options: ClientOptions, defaults: object): ClientOptions {
 
 /** Converts an address from the format of ioredis. node-redis would ignore it, and connect to localhost. */
 function forNodeRedis({ host, port = DEFAULT_PORT, db, tls, ...others }: ClientOptions): ClientOptions {
-  const secure = tls ? { ...(tls as object), tls: true } : {};
+  const secure = tls ? { ...tls, tls: true } : {};
   return withSocket({ database: db, ...others }, { host, port: Number(port), ...secure });
 }
 
