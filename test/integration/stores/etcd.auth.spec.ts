@@ -55,10 +55,17 @@ async function start(tokens: () => string[]) {
   return { server, proxy, open };
 }
 
-async function loginsAt({ url }: EtcdServer): Promise<number> {
-  const metrics = await (await fetch(`${url}/metrics`)).text();
-  return Number(/^grpc_server_started_total\{grpc_method="Authenticate".* (\d+)$/m.exec(metrics)?.[1]);
+async function metricAt({ url }: EtcdServer, name: string): Promise<number> {
+  const lines = (await (await fetch(`${url}/metrics`)).text()).split('\n');
+  return Number(
+    lines
+      .find((line) => line.startsWith(name))
+      ?.split(' ')
+      .at(-1),
+  );
 }
+
+const loginsAt = (server: EtcdServer) => metricAt(server, 'grpc_server_started_total{grpc_method="Authenticate"');
 
 const inspectMany = (store: ReturnType<typeof etcdStore>) =>
   Promise.all(Array.from({ length: 60 }, (_, index) => store.inspect(`key:${index}`)));
@@ -109,4 +116,28 @@ it('concurrent calls share one login after a change of the users has invalidated
   const before = await loginsAt(server);
   await inspectMany(store);
   expect(await loginsAt(server)).toBe(before + 1);
+});
+
+it('a login that takes longer than commandTimeout is awaited, not repeated', async () => {
+  const { server, proxy } = await start(() => []);
+  proxy.roundTrip = 1_000;
+  const store = etcdStore({
+    hosts: `http://127.0.0.1:${proxy.port}`,
+    auth,
+    commandTimeout: 200,
+    connectTimeout: '30s',
+  });
+  cleanUps.push(() => store.close());
+  await store.open();
+  expect(await loginsAt(server)).toBe(1);
+});
+
+it('after a restart of etcd, the watch stream logs in by itself', async () => {
+  const { server, open } = await start(() => []);
+  const store = await open();
+  await take(store, 'key', { ttl: 60_000 });
+  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 1);
+  await server.restart();
+  // The next keep-alive, which would log in too, is due after 10 s.
+  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 1, 6_000);
 });

@@ -3,7 +3,7 @@ import { loadPackage, optionalPackage, type OptionalPackage } from '../../../cor
 import { hasMethod } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
 import { isStaleLogin, StaleLoginError } from './etcd-errors.js';
-import { EtcdLogin } from './etcd-login.js';
+import { EtcdLogin, type EtcdAuth } from './etcd-login.js';
 import type { EtcdSettings } from './etcd-options.js';
 import { EtcdRpc, internalsProblem, type EtcdCall, type EtcdCallOptions } from './etcd3-internals.js';
 
@@ -30,9 +30,6 @@ type Transform = (invocation: Invocation) => Invocation;
 
 /** Sends a request to a member. */
 export type Send<T> = (rpc: EtcdRpc, options: EtcdCallOptions) => Promise<T>;
-
-/** Requests an auth token from a member. */
-type Authenticate = (rpc: EtcdRpc) => Promise<string>;
 
 interface Member {
   readonly rpc: EtcdRpc;
@@ -64,7 +61,7 @@ export class EtcdEndpoints {
   private constructor(
     readonly hosts: readonly string[],
     private readonly make: (host: string) => EtcdClient,
-    private readonly authenticate: Authenticate | undefined,
+    private readonly auth: EtcdAuth | undefined,
     /** Whether the client is the user's. Such a client picks the member, retries by itself, and is never closed. */
     readonly given = false,
   ) {
@@ -73,8 +70,8 @@ export class EtcdEndpoints {
     this.#index = Math.floor(Math.random() * hosts.length);
   }
 
-  static own(hosts: readonly string[], make: (host: string) => EtcdClient, authenticate?: Authenticate): EtcdEndpoints {
-    return new EtcdEndpoints(hosts, make, authenticate);
+  static own(hosts: readonly string[], make: (host: string) => EtcdClient, auth?: EtcdAuth): EtcdEndpoints {
+    return new EtcdEndpoints(hosts, make, auth);
   }
 
   static given(client: EtcdClient): EtcdEndpoints {
@@ -91,6 +88,11 @@ export class EtcdEndpoints {
     return login ? login.use((token) => send(rpc, { ...options, token })) : send(rpc, options);
   }
 
+  /** Forgets a token that `host` has refused on an open stream. */
+  discardToken(host: string, token: string | undefined): void {
+    this.#members.get(host)?.login?.discard(token);
+  }
+
   /** Moves on to the next endpoint if `host` is still the current one. */
   failed(host: string): void {
     if (host !== this.current || this.hosts.length < 2) return;
@@ -100,26 +102,21 @@ export class EtcdEndpoints {
 
   /** Closes the store's own clients. */
   close(): void {
-    if (!this.given) for (const { rpc } of this.#members.values()) rpc.close();
+    for (const { rpc, login } of this.#members.values()) {
+      login?.close();
+      if (!this.given) rpc.close();
+    }
     this.#members.clear();
   }
 
   #memberAt(host: string): Member {
     const known = this.#members.get(host);
     if (known) return known;
-    const { authenticate } = this;
     const rpc = new EtcdRpc(this.make(host));
-    const member = { rpc, login: authenticate && new EtcdLogin(() => authenticate(rpc)) };
+    const member = { rpc, login: this.auth && new EtcdLogin(rpc, this.auth) };
     this.#members.set(host, member);
     return member;
   }
-}
-
-/** Returns the login for the `auth` option, or `undefined` without it. */
-export function authenticatorOf({ auth, commandTimeout }: EtcdSettings): Authenticate | undefined {
-  if (auth === undefined) return undefined;
-  const request = { name: auth.username, password: auth.password };
-  return async (rpc) => (await rpc.authenticate(request, { deadline: Date.now() + commandTimeout })).token;
 }
 
 /** Returns a factory of single-member clients. One client for all members would pick a random member for each call. */

@@ -11,7 +11,7 @@ import { holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
 import { parseEntryValue, type Entry } from '../queue-entry.js';
-import { authenticatorOf, EtcdEndpoints, ownClients, type EtcdClient } from './etcd-client.js';
+import { EtcdEndpoints, ownClients, type EtcdClient } from './etcd-client.js';
 import { EtcdEntries } from './etcd-entries.js';
 import { toLockError, unreached } from './etcd-errors.js';
 import { EtcdNames, limitOf, newLeaseId, type KeyRange } from './etcd-names.js';
@@ -54,11 +54,11 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   #newClient!: (host: string) => EtcdClient;
 
   constructor(private readonly settings: EtcdSettings) {
-    const { client, hosts = [], prefix, commandTimeout, pollInterval } = settings;
+    const { client, hosts = [], auth, prefix, commandTimeout, pollInterval } = settings;
     this.#names = new EtcdNames(prefix);
     this.#endpoints = client
       ? EtcdEndpoints.given(client)
-      : EtcdEndpoints.own(hosts, (host) => this.#newClient(host), authenticatorOf(settings));
+      : EtcdEndpoints.own(hosts, (host) => this.#newClient(host), auth);
     this.address = this.#endpoints.address;
     this.#requests = new EtcdRequests(this.#endpoints, commandTimeout);
     this.#watches = new EtcdWatches(this.#endpoints, {

@@ -1,33 +1,61 @@
 import { isStaleLogin } from './etcd-errors.js';
+import type { EtcdCall, EtcdRpc } from './etcd3-internals.js';
+
+/**
+ * Far longer than the timeout of a request. After a restart of etcd, all processes log in at once, and each login costs
+ * it a bcrypt hash. If they gave up and started again, none would finish. gRPC's pings detect a silent connection sooner.
+ */
+const LOGIN_TIMEOUT_MS = 20_000;
+
+export interface EtcdAuth {
+  readonly username: string;
+  readonly password: string;
+}
 
 /**
  * The auth token for one member, which concurrent calls share.
  *
  * It replaces the login of etcd3, which uses a connection that is never replaced when it goes silent, and logs in again
- * for each call that finds the token expired. Each login costs the server a bcrypt hash.
+ * for each call that finds the token expired.
  */
 export class EtcdLogin {
-  #token: Promise<string> | undefined;
+  #token: string | undefined;
+  #loggingIn: Promise<string> | undefined;
+  #call: EtcdCall | undefined;
 
-  /** @param authenticate requests a new token, and must time out by itself */
-  constructor(private readonly authenticate: () => Promise<string>) {}
+  constructor(
+    private readonly rpc: EtcdRpc,
+    private readonly auth: EtcdAuth,
+  ) {}
 
   /** Calls `send` with the token. If etcd refuses that token, the next call logs in again. */
   async use<T>(send: (token: string) => Promise<T>): Promise<T> {
-    const token = (this.#token ??= this.#logIn());
+    const token = this.#token ?? (await (this.#loggingIn ??= this.#logIn()));
     try {
-      return await send(await token);
+      return await send(token);
     } catch (error) {
-      // A late refusal must not discard the token's successor.
-      if (isStaleLogin(error) && this.#token === token) this.#token = undefined;
+      if (isStaleLogin(error)) this.discard(token);
       throw error;
     }
   }
 
-  #logIn(): Promise<string> {
-    return this.authenticate().catch((error: unknown) => {
-      this.#token = undefined;
-      throw error;
-    });
+  /** Forgets a token that etcd has refused. A late refusal does not affect its successor. */
+  discard(token: string | undefined): void {
+    if (this.#token === token) this.#token = undefined;
+  }
+
+  /** Cancels a login in flight, which would keep the process alive. */
+  close(): void {
+    this.#call?.cancel();
+  }
+
+  async #logIn(): Promise<string> {
+    const { username: name, password } = this.auth;
+    const options = { deadline: Date.now() + LOGIN_TIMEOUT_MS, started: (call: EtcdCall) => (this.#call = call) };
+    try {
+      return (this.#token = (await this.rpc.authenticate({ name, password }, options)).token);
+    } finally {
+      this.#loggingIn = this.#call = undefined;
+    }
   }
 }

@@ -2,6 +2,7 @@ import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { detailOf } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import type { EtcdEndpoints } from './etcd-client.js';
+import { isStaleLogin } from './etcd-errors.js';
 import type { EtcdWatchReply } from './etcd-protocol.js';
 import type { EtcdStream } from './etcd3-internals.js';
 
@@ -25,6 +26,8 @@ interface Watch {
 
 interface OpenStream {
   readonly host: string;
+  /** The auth token with which the stream was opened. */
+  readonly token: string | undefined;
   readonly stream: EtcdStream<EtcdWatchReply>;
   /** The watches that await their ID from the server, in request order. */
   readonly pending: Watch[];
@@ -95,9 +98,12 @@ export class EtcdWatches {
     this.#opening = true;
     const host = this.endpoints.current;
     try {
-      const stream = await this.endpoints.send(host, (rpc, options) => rpc.watch(options));
+      const { stream, token } = await this.endpoints.send(host, async (rpc, options) => ({
+        stream: await rpc.watch(options),
+        token: options.token,
+      }));
       this.#opening = false;
-      const open: OpenStream = { host, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
+      const open: OpenStream = { host, token, stream, pending: [], byId: new Map(), repliedAt: systemClock.now() };
       this.#open = open;
       stream.on('data', (reply) => this.#received(open, reply));
       stream.on('error', (error) => this.#reopen(open, detailOf(error), TOLERATED_FAILURES_WHILE_DOWN));
@@ -127,9 +133,7 @@ export class EtcdWatches {
     if (open !== this.#open) return;
     open.repliedAt = systemClock.now();
     if (reply.canceled && (reply.created || open.byId.has(reply.watch_id))) {
-      // The stream's auth token may have expired, and a new stream gets a new one. A second refusal means a missing
-      // permission.
-      this.#reopen(open, reply.cancel_reason || 'the watch was refused', TOLERATED_FAILURES);
+      this.#refused(open, reply.cancel_reason || 'the watch was refused');
       return;
     }
     this.#failures = 0;
@@ -149,6 +153,16 @@ export class EtcdWatches {
     if (!removed || !this.#watches.has(watch)) return;
     watch.seen = revision;
     watch.notify();
+  }
+
+  #refused(open: OpenStream, reason: string): void {
+    if (isStaleLogin(reason)) {
+      this.endpoints.discardToken(open.host, open.token);
+      this.#reopen(open, reason, TOLERATED_FAILURES_WHILE_DOWN);
+    } else {
+      // Older versions report an expired token as a missing permission. Only a second refusal proves that.
+      this.#reopen(open, reason, TOLERATED_FAILURES);
+    }
   }
 
   /** @param tolerated the number of consecutive failures that are not reported */
