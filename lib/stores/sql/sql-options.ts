@@ -62,32 +62,53 @@ export const SQL_SERVER_RULES = {
 
 type DriverConfig = Readonly<Record<string, unknown>>;
 
-/** Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password. */
-export function connection(url: ServerUrl, fromUrl: (url: string) => DriverConfig): Rule<DriverConfig> {
+/** The options with which pg, mysql2 and TypeORM take a URL. Each ignores those of the others. */
+const URL_OPTIONS = ['connectionString', 'uri', 'url'] as const;
+type UrlOption = (typeof URL_OPTIONS)[number];
+
+/**
+ * Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password.
+ *
+ * @param urlOption the driver's option for a URL
+ * @param normalize converts a URL to the form that the driver accepts
+ */
+export function connection(
+  url: ServerUrl,
+  urlOption: UrlOption,
+  normalize = (text: string) => text,
+): Rule<DriverConfig> {
   const readUrl = serverUrl(url);
   const object = rules.secret<DriverConfig>('a URL or an object', isObject);
   return (value, name, callSite) => {
-    if (typeof value === 'string' || value instanceof URL) return fromUrl(readUrl(value, name, callSite));
+    if (typeof value === 'string' || value instanceof URL)
+      return { [urlOption]: normalize(readUrl(value, name, callSite)) };
     const config = object(value, name, callSite);
-    requireAddress(config, name, callSite);
+    const ignored = URL_OPTIONS.find((option) => option !== urlOption && config[option]);
+    if (ignored !== undefined) {
+      throw optionError(
+        callSite,
+        `the driver would ignore ${name}.${ignored}. Pass the URL as ${name}, or as ${name}.${urlOption}`,
+      );
+    }
+    if (!config[urlOption]) requireAddress(config, name, callSite);
     return copyOf(config);
   };
 }
 
-/** The options of pg and mysql2 that take the place of `host`. */
-const OTHER_ADDRESSES = ['connectionString', 'uri', 'socketPath', 'stream'];
-
-/** Refuses an address option whose value is unset. Without any such option, the driver may read `PGHOST`. */
+/**
+ * Refuses options without a URL whose address is written but unset, because the driver would use its default server or
+ * database. Options that are left out may come from the driver's own variables, such as `PGHOST`.
+ */
 function requireAddress(config: DriverConfig, name: string, callSite: string): void {
-  if (OTHER_ADDRESSES.some((option) => config[option])) return;
-  const unset = OTHER_ADDRESSES.find((option) => option in config);
+  const requireSet = (option: string): void => {
+    if (!(option in config) || config[option]) return;
+    const problem = `${name}.${option} is ${show(config[option])}, but must be set, or be left out`;
+    throw optionError(callSite, `${problem}. Check the variable that it comes from`);
+  };
+  requireSet('database');
+  if (config['socketPath'] || config['stream']) return;
   if ('host' in config) requireHostAndPort(config, name, callSite);
-  else if (unset !== undefined) {
-    throw optionError(
-      callSite,
-      `${name}.${unset} is ${show(config[unset])}, but must name the server. Check the variable that it comes from`,
-    );
-  }
+  else [...URL_OPTIONS, 'socketPath'].forEach(requireSet);
 }
 
 type Address = Partial<

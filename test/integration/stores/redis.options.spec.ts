@@ -49,9 +49,9 @@ describe.each([
   ['node-redis 6', missing('ioredis'), { names: { createClient } }],
   ['node-redis 5', missing('ioredis'), { names: { createClient: createClient5 } }],
 ])('if only %s is installed, the options', (_, ioredis, redis) => {
-  async function connect(options: Record<string, unknown>): Promise<void> {
+  async function connect(options: Record<string, unknown>, url?: string): Promise<void> {
     const client = await ownClient(
-      { options, connectTimeout: 10_000 },
+      { url, options, connectTimeout: 10_000 },
       {
         ioredis: { name: 'ioredis', exports: 'Redis', load: async () => ioredis },
         redis: { name: 'redis', exports: 'createClient', load: async () => redis },
@@ -65,6 +65,17 @@ describe.each([
     await expectConnection();
   });
 
+  it('complete a URL', async () => {
+    await connect({ db: 3, ...login }, `redis://${host}:${server.port}`);
+    await expectConnection();
+  });
+
+  it('take an empty user name for the default user', async () => {
+    const guarded = await RedisServer.start({ args: ['--requirepass', 'secret'] });
+    cleanUps.push(() => guarded.stop());
+    await connect({ host: '127.0.0.1', port: guarded.port, username: '', password: 'secret' });
+  });
+
   it('enable TLS', async () => {
     const [key, cert] = [join(server.folder, 'key.pem'), join(server.folder, 'cert.pem')];
     const names = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1'];
@@ -73,5 +84,6 @@ describe.each([
     const secure = await RedisServer.start({ tls: { key, cert } });
     cleanUps.push(() => secure.stop());
     await connect({ host: '127.0.0.1', port: secure.port, password: '', tls: { ca: readFileSync(cert) } });
+    await connect({ tls: { ca: readFileSync(cert) } }, secure.url);
   });
 });

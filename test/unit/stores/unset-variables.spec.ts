@@ -46,9 +46,21 @@ describe.each([undefined, ''])('the address %j is refused', (unset) => {
     ['urls[0]', () => redlockStore({ urls: [value] })],
     ['connection.connectionString', () => postgresStore({ connection: { connectionString: value, ssl: true } })],
     ['connection.uri', () => mysqlStore({ connection: { uri: value } })],
+    ['connection.url', () => postgresStore({ connection: { url: value } })],
+    ['connection.database', () => postgresStore({ connection: { host: 'db', database: value } })],
     ['hosts', () => etcdStore({ hosts: [value] })],
     ['connectionString', () => zookeeperStore({ connectionString: value })],
   ])('as %s', (name, create) => expect(create).toThrow(refusal(name)));
+});
+
+it.each([
+  ['url', 'connectionString', postgresStore],
+  ['uri', 'connectionString', postgresRecords],
+  ['url', 'uri', mysqlStore],
+  ['connectionString', 'uri', mysqlRecords],
+])('connection.%s is refused by a driver that reads only %s', (ignored, read, create) => {
+  const message = `would ignore connection.${ignored}. Pass the URL as connection, or as connection.${read}`;
+  expect(() => create({ connection: { [ignored]: 'postgres://db/shop' } })).toThrow(refusal(message));
 });
 
 it('SQL options need only one of their addresses, and pg may read its own variables', () => {

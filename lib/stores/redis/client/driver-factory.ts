@@ -136,20 +136,13 @@ function createIoredis(names: object, { url, options, connectTimeout }: OwnClien
 
 function createNodeRedis(names: object, { url, options, connectTimeout }: OwnClientOptions): RedisClient {
   const { createClient } = names as { createClient: (options: object) => RedisClient };
-  if (url === undefined) return createClient(withSocket(forNodeRedis(options), { connectTimeout }));
-  const { url: address, ...path } = splitSocket(url);
-  return createClient(withSocket({ ...options, url: address }, { ...path, connectTimeout }));
-}
-
-/** Adds defaults to the `socket` of the options of node-redis. */
-function withSocket(options: ClientOptions, defaults: object): ClientOptions {
-  return { ...options, socket: { ...defaults, ...(options['socket'] as object | undefined) } };
-}
-
-/** Converts an address from the format of ioredis. node-redis would ignore it, and connect to localhost. */
-function forNodeRedis({ host, port = DEFAULT_PORT, db, tls, ...others }: ClientOptions): ClientOptions {
+  // node-redis ignores these options of ioredis, and would connect to localhost, to database 0, or without TLS.
+  const { host, port = DEFAULT_PORT, db, tls, username, ...others } = options;
+  const { url: address, ...server } = url === undefined ? { url, host, port: Number(port) } : splitSocket(url);
   const secure = tls ? { ...tls, tls: true } : {};
-  return withSocket({ database: db, ...others }, { host, port: Number(port), ...secure });
+  const socket = { ...server, ...secure, connectTimeout, ...(options['socket'] as object | undefined) };
+  // ioredis takes an empty user name for the default user.
+  return createClient({ database: db, username: username || undefined, ...others, url: address, socket });
 }
 
 /** Converts the address of a Unix socket to what both libraries accept: a `redis:` URL whose host a path overrides. */

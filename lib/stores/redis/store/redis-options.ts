@@ -42,7 +42,7 @@ export interface RedisStoreOptions {
    * Without `url`: the address, as `{ host, port, username, password, db, tls }`. These have the format of ioredis, and
    * also work with node-redis. `port` defaults to 6379 if it is left out, and may be a string.
    *
-   * All other options, and all options with `url`, have the format of the installed client library.
+   * With `url`, they add what it lacks. All other options have the format of the installed client library.
    */
   readonly options?: object | undefined;
   /** The prefix of all keys and channels. Processes with the same prefix share their locks. @default 'lock' */

@@ -48,9 +48,11 @@ const RULES = {
     ),
   ),
   connection: rules.optional(
-    connection({ protocols: ['mysql:', 'mariadb:'], example: 'mysql://user:password@host:3306/database' }, (url) => ({
-      uri: url.replace(/^mariadb:/i, 'mysql:'),
-    })),
+    connection(
+      { protocols: ['mysql:', 'mariadb:'], example: 'mysql://user:password@host:3306/database' },
+      'uri',
+      (url) => url.replace(/^mariadb:/i, 'mysql:'),
+    ),
   ),
   ...SQL_SERVER_RULES,
   pollInterval: rules.durationOr(20, 1),

@@ -76,7 +76,7 @@ const RULES = {
         hostless: /^(socket:|(socket|postgres|postgresql):\/\/[^/?#]*@)?\/[^@?]*(\?|$)/i,
         example: 'postgres://user:password@host:5432/database',
       },
-      (url) => ({ connectionString: url }),
+      'connectionString',
     ),
   ),
   ...SQL_SERVER_RULES,
