@@ -3,7 +3,8 @@ import type { EtcdCall, EtcdRpc } from './etcd3-internals.js';
 
 /**
  * Far longer than the timeout of a request. After a restart of etcd, all processes log in at once, and each login costs
- * it a bcrypt hash. If they gave up and started again, none would finish. gRPC's pings detect a silent connection sooner.
+ * it a bcrypt hash. If they gave up and started again, none would finish. A silent connection fails sooner, by gRPC's
+ * pings.
  */
 const LOGIN_TIMEOUT_MS = 20_000;
 
