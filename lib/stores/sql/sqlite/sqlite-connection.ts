@@ -157,17 +157,17 @@ export class SqliteConnection<Table> {
     const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
     try {
       const transaction = transactionsOf(database);
-      const { table, missing } = transaction(() => {
-        const find = database.prepare('SELECT 1 FROM pragma_table_info(@name)');
-        const absent = objects.filter(({ name }) => find.get({ name }) === undefined);
+      const { table, dropped } = transaction(() => {
+        const isRunning = this.#lifecycle.current !== undefined;
+        const missing = isRunning ? objects.filter(({ name }) => !hasTable(database, name)) : [];
         // In the same transaction, so that nothing is created if an unrelated table has the same name.
         if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
         for (const { name, columns } of objects)
           database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
-        return { table: new this.Table(database, tables, transaction), missing: absent };
+        return { table: new this.Table(database, tables, transaction), dropped: missing };
       });
-      if (missing.length > 0 && this.#lifecycle.current !== undefined) {
-        this.warn(recreatedWarning(user, `${missing.map(({ name }) => `"${name}"`).join(', ')} in ${filename}`));
+      if (dropped.length > 0) {
+        this.warn(recreatedWarning(user, `${dropped.map(({ name }) => `"${name}"`).join(', ')} in ${filename}`));
       }
       return table;
     } catch (error) {
@@ -219,6 +219,10 @@ function transactionsOf(database: SqliteDatabase): Transaction {
       throw error;
     }
   };
+}
+
+function hasTable(database: SqliteDatabase, name: string): boolean {
+  return database.prepare('SELECT 1 FROM pragma_table_info(@name)').get({ name }) !== undefined;
 }
 
 const faultOf = (error: unknown) => sqliteFault((text) => detailOf(error).includes(text));
