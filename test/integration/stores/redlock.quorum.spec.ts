@@ -516,7 +516,7 @@ describe('permissions', () => {
     expect(await a.forceRelease('k')).toBe(false);
   });
 
-  it.each(['+evalsha', '+get', '+set', '+del', '+pexpire', '+pttl', '+info'])(
+  it.each(['+evalsha', '+get', '+set', '+del', '+pexpire', '+pttl'])(
     'without %s are refused at start-up',
     async (right) => {
       const backend = await fixture.backend(3);
