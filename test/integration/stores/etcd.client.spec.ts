@@ -1,12 +1,11 @@
-import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { createCertificate } from '../../support/certificate.js';
 import { failureOf } from '../../support/failure.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { request, take } from '../../support/stores/redis/redis-requests.js';
@@ -210,11 +209,7 @@ describe('permissions and TLS', () => {
   it('connects over TLS, and rejects an untrusted certificate', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'etcd-tls-'));
     ends.push(() => rmSync(folder, { recursive: true }));
-    const tls = { key: join(folder, 'key.pem'), cert: join(folder, 'cert.pem') };
-    await promisify(execFile)('openssl', [
-      ...['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '1', '-subj', '/CN=localhost'],
-      ...['-addext', 'subjectAltName=IP:127.0.0.1,DNS:localhost', '-keyout', tls.key, '-out', tls.cert],
-    ]);
+    const tls = await createCertificate(folder);
     const server = await EtcdServer.start({ tls });
     ends.push(() => server.stop());
     // gRPC sends the host as the TLS server name, and Node deprecates an IP address there.

@@ -1,4 +1,3 @@
-import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -8,6 +7,7 @@ import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
@@ -276,15 +276,10 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
   it('works over TLS', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'redis-tls-'));
     cleanUps.push(() => rmSync(folder, { recursive: true }));
-    const [keyFile, certFile] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
-    const names = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1'];
-    const made = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '1', '-keyout', keyFile, '-out', certFile];
-    execFileSync('openssl', [...made, ...names], { stdio: 'ignore' });
-    const secure = await RedisServer.start({
-      tls: { key: keyFile, cert: certFile },
-    });
+    const tls = await createCertificate(folder);
+    const secure = await RedisServer.start({ tls });
     cleanUps.push(() => secure.stop());
-    const user = await connect(family, { url: secure.url, ca: readFileSync(certFile, 'utf8') });
+    const user = await connect(family, { url: secure.url, ca: readFileSync(tls.cert, 'utf8') });
     const store = storeOf(user);
     await store.open();
     const hold = await take(store, 'a', { ttl: NEVER });

@@ -1,6 +1,4 @@
-import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
@@ -10,6 +8,7 @@ import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { locks, records, startAndUse, type Feature } from './sql-features.js';
 
@@ -77,10 +76,7 @@ describe.each([
   });
 
   it('enable TLS', async () => {
-    const [key, cert] = [join(server.folder, 'key.pem'), join(server.folder, 'cert.pem')];
-    const names = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1'];
-    const request = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '1', '-keyout', key, '-out', cert];
-    execFileSync('openssl', [...request, ...names], { stdio: 'ignore' });
+    const { key, cert } = await createCertificate(server.folder);
     const secure = await RedisServer.start({ tls: { key, cert } });
     cleanUps.push(() => secure.stop());
     await connect({ host: '127.0.0.1', port: secure.port, password: '', tls: { ca: readFileSync(cert) } });

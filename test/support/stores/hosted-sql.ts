@@ -5,6 +5,7 @@ import { promisify } from 'node:util';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import type { ConformanceHooks } from '../../../lib/testing/index.js';
+import { createCertificate } from '../certificate.js';
 import { compiled } from '../compiled.js';
 import { MysqlBackend } from './mysql-backend.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
@@ -56,9 +57,7 @@ export async function migratedHooks(
 
 async function certificate() {
   const folder = serverFolder('sql-tls-');
-  const [key, cert] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
-  const names = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=IP:127.0.0.1,DNS:localhost'];
-  await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-keyout', key, '-out', cert, ...names]);
+  const { key, cert } = await createCertificate(folder);
   const { uid, gid } = serverUser();
   chmodSync(key, 0o600);
   if (uid !== undefined && gid !== undefined) chownSync(key, uid, gid);
