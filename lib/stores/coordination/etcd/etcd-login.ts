@@ -3,8 +3,8 @@ import type { EtcdCall, EtcdRpc } from './etcd3-internals.js';
 
 /**
  * Far longer than the timeout of a request. After a restart of etcd, all processes log in at once, and each login costs
- * it a bcrypt hash. If they gave up and started again, none would finish. A silent connection fails sooner, by gRPC's
- * pings.
+ * it a bcrypt hash. If they gave up and started again, none would finish. gRPC's keep-alive pings detect a silent
+ * connection before this timeout.
  */
 const LOGIN_TIMEOUT_MS = 20_000;
 
@@ -54,7 +54,9 @@ export class EtcdLogin {
     const { username: name, password } = this.auth;
     const options = { deadline: Date.now() + LOGIN_TIMEOUT_MS, started: (call: EtcdCall) => (this.#call = call) };
     try {
-      return (this.#token = (await this.rpc.authenticate({ name, password }, options)).token);
+      const { token } = await this.rpc.authenticate({ name, password }, options);
+      this.#token = token;
+      return token;
     } finally {
       this.#loggingIn = this.#call = undefined;
     }

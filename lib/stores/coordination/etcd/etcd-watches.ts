@@ -8,8 +8,8 @@ import type { EtcdStream } from './etcd3-internals.js';
 
 const BACKOFF = { initial: 20, max: 1_000 };
 /**
- * Consecutive failures that are not reported: one for an expired token or a silent member, more for a restarting
- * server.
+ * Consecutive failures that are not reported: one for a refused watch or a silent member, more for a restarting server
+ * or an expired token.
  */
 const TOLERATED_FAILURES = 1;
 const TOLERATED_FAILURES_WHILE_DOWN = 7;
@@ -160,7 +160,7 @@ export class EtcdWatches {
       this.endpoints.discardToken(open.host, open.token);
       this.#reopen(open, reason, TOLERATED_FAILURES_WHILE_DOWN);
     } else {
-      // Older versions report an expired token as a missing permission. Only a second refusal proves that.
+      // A new stream may have a newer token, so only a second refusal means a missing permission.
       this.#reopen(open, reason, TOLERATED_FAILURES);
     }
   }

@@ -108,10 +108,11 @@ export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'ur
 
 /** @throws LockOptionsError */
 export function readRedisOptions(given: RedisStoreOptions, callSite: string = SHAPE.callSite): RedisSettings {
-  const hasHostOnly = isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
-  const shape = hasHostOnly ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
+  const isAddressInOptions =
+    isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
+  const shape = isAddressInOptions ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
   const { client, url, options, waitReplicas, ...settings } = readOptions(shape, RULES, given);
-  if (hasHostOnly) requireAddress(options, callSite);
+  if (isAddressInOptions) requireAddress(options, callSite);
   if (waitReplicas) refuseKeyPrefix(client);
   return {
     ...settings,

@@ -157,19 +157,18 @@ export class SqliteConnection<Table> {
     const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
     try {
       const transaction = transactionsOf(database);
-      const { table, dropped } = transaction(() => {
+      const prepared = transaction(() => {
         const isRunning = this.#lifecycle.current !== undefined;
-        const missing = isRunning ? objects.filter(({ name }) => !hasTable(database, name)) : [];
+        const dropped = isRunning ? objects.filter(({ name }) => !hasTable(database, name)) : [];
         // In the same transaction, so that nothing is created if an unrelated table has the same name.
         if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
         for (const { name, columns } of objects)
           database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
-        return { table: new this.Table(database, tables, transaction), dropped: missing };
+        return { table: new this.Table(database, tables, transaction), dropped };
       });
-      if (dropped.length > 0) {
-        this.warn(recreatedWarning(user, `${dropped.map(({ name }) => `"${name}"`).join(', ')} in ${filename}`));
-      }
-      return table;
+      const names = prepared.dropped.map(({ name }) => `"${name}"`);
+      if (names.length > 0) this.warn(recreatedWarning(user, `${names.join(', ')} in ${filename}`));
+      return prepared.table;
     } catch (error) {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;
       const problem = `cannot use the tables of "${tables.lock}" in ${filename}: ${detailOf(error)}`;
