@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { RedisBackend } from '../support/stores/redis/redis-backend.js';
-import { take } from '../support/stores/redis/redis-requests.js';
+import { take } from '../support/stores/requests.js';
 import { redisConformance } from '../support/stores/redis/redis-conformance.js';
 
 const backend = await RedisBackend.start();

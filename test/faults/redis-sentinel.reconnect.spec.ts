@@ -4,7 +4,7 @@ import type { LockStore, StoreHold } from '../../lib/core/contract/index.js';
 import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { createClient } from '../support/stores/redis/node-redis.js';
-import { NEVER, take } from '../support/stores/redis/redis-requests.js';
+import { NEVER, take } from '../support/stores/requests.js';
 import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../../tools/servers/redis/redis-sentinel.js';
 import { TcpProxy } from '../../tools/servers/tcp-proxy.js';

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
-import { take } from '../support/stores/redis/redis-requests.js';
+import { take } from '../support/stores/requests.js';
 import { connectedClient, ZookeeperBackend } from '../support/stores/zookeeper-backend.js';
 import { TICK_TIME } from '../../tools/servers/zookeeper-server.js';
 import { until } from '../support/time.js';

@@ -11,7 +11,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { createClient, createCluster } from '../../support/stores/redis/node-redis.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 

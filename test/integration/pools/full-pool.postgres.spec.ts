@@ -9,7 +9,7 @@ import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { HOUR, TIMEOUTS } from '../stores/sql-fixture.js';
 import { excludes, openStores } from './excludes.js';

@@ -5,7 +5,7 @@ import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { keyvCache, keyvClient } from '../../support/orms/owners.mjs';
-import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { excludes, openStores } from './excludes.js';
 

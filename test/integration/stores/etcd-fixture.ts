@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeEach } from '@jest/globals';
 import { Etcd3, type IKeyValue } from 'etcd3';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
 import { EtcdBackend } from '../../support/stores/etcd-backend.js';
-import { request } from '../../support/stores/redis/redis-requests.js';
+import { request } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 
 export const backend = await EtcdBackend.start();

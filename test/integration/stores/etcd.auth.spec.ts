@@ -8,7 +8,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 

@@ -8,7 +8,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { createCertificate } from '../../support/certificate.js';
 import { failureOf } from '../../support/failure.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';

@@ -8,7 +8,7 @@ import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { asLock, TestEngine } from '../../support/test-engine.js';
 import { nextTurn, until } from '../../support/time.js';
 import {

@@ -5,7 +5,7 @@ import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-opti
 import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
-import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';

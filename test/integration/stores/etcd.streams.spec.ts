@@ -9,7 +9,7 @@ import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../l
 import { EtcdWatches } from '../../../lib/stores/coordination/etcd/etcd-watches.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { freePort } from '../../../tools/servers/ports.js';
 import { ServerProcess } from '../../../tools/servers/server-process.js';
 import { until } from '../../support/time.js';

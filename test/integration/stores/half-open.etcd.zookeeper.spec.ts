@@ -5,7 +5,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { EtcdBackend } from '../../support/stores/etcd-backend.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { connectedClient, ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
 import { TICK_TIME } from '../../../tools/servers/zookeeper-server.js';
 import { until } from '../../support/time.js';

@@ -3,7 +3,7 @@ import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js
 import { fencedRow } from '../../../lib/fencing/index.js';
 import { onceInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { examples, statements } from '../../support/documentation.js';
-import { newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import type { Feature } from './sql-features.js';
 import { HOUR, untilQueued } from './sql-fixture.js';

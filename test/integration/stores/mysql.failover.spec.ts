@@ -6,7 +6,7 @@ import { EngineProcess } from '../../../lib/testing/conformance/engine-process.j
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
-import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/stores/requests.js';
 import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';

@@ -14,7 +14,7 @@ import { compiled } from '../../support/compiled.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 

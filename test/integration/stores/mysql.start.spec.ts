@@ -8,7 +8,7 @@ import { EngineProcess } from '../../../lib/testing/conformance/engine-process.j
 import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

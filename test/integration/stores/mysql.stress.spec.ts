@@ -7,7 +7,7 @@ import { keyHash } from '../../../lib/sql/key-hash.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { blockedSessions } from '../../support/stores/mysql-waits.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse } from '../../support/time.js';
 import { HOUR, TIMEOUTS } from './sql-fixture.js';

@@ -8,7 +8,7 @@ import type { LockStore } from '../../../lib/core/contract/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS } from './sql-fixture.js';

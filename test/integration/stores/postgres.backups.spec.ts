@@ -5,7 +5,7 @@ import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/sto
 import { useCleanUps } from '../../support/clean-ups.js';
 import { binary } from '../../../tools/servers/binaries.mjs';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { useLocks, useRecords } from './large-tables.js';
 import { TIMEOUTS } from './sql-fixture.js';
 

@@ -4,7 +4,7 @@ import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
-import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
 

@@ -10,7 +10,7 @@ import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-po
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { Fleet } from './postgres-fleet.js';

@@ -5,7 +5,7 @@ import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sq
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PgBouncer, type PgBouncerOptions } from '../../../tools/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';

@@ -6,7 +6,7 @@ import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
 import { HOUR, TIMEOUTS } from './sql-fixture.js';

@@ -7,7 +7,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
 

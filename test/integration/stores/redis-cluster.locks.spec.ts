@@ -6,7 +6,7 @@ import type { StoreHold } from '../../../lib/core/contract/index.js';
 import type { ClusterFamily } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
-import { NEVER, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();

@@ -5,7 +5,7 @@ import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fi
 import type { ClusterFamily } from '../../support/stores/redis/redis-cluster-clients.js';
 import type { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
-import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 
 const cluster = await RedisCluster.start();

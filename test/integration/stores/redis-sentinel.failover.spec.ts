@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { NEVER } from '../../support/stores/redis/redis-requests.js';
+import { NEVER } from '../../support/stores/requests.js';
 import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { SentinelFixture } from '../../support/stores/redis/redis-sentinel-fixture.js';
 import { RedisSentinel, type RedisSentinelNode } from '../../../tools/servers/redis/redis-sentinel.js';

@@ -11,7 +11,7 @@ import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { startAll } from '../../../tools/servers/server-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { locks, records, startAndUse } from './sql-features.js';
 

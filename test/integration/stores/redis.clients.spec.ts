@@ -17,7 +17,7 @@ import {
   type ClientSettings,
   type TestClient,
 } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 

@@ -9,7 +9,7 @@ import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, clientFamily, type ClientFamily } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { freePort } from '../../../tools/servers/ports.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { outcomeOf } from '../../support/stores/redis/redlock-fixture.js';

@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 

@@ -5,7 +5,7 @@ import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.
 import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { ReplicatedRedis } from '../../../tools/servers/redis/replicated-redis.js';
 import { until } from '../../support/time.js';
 

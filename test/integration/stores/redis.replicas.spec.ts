@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 

@@ -9,7 +9,7 @@ import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
 import { until } from '../../support/time.js';

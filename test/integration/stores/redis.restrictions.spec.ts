@@ -8,7 +8,7 @@ import { findRedis6 } from '../../../tools/servers/binaries.mjs';
 import { documentedAcl, ServerlessRedis } from '../../support/stores/redis/hosted-redis.js';
 import { clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { RestrictingProxy, type Restrictions } from '../../../tools/servers/redis/restricting-proxy.js';
 import { until } from '../../support/time.js';

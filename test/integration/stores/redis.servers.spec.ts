@@ -7,7 +7,7 @@ import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 

@@ -5,7 +5,7 @@ import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.
 import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import type { RedlockTestNode } from '../../support/stores/redis/redlock-backend.js';
 import { nodeFaults, outcomeOf, RedlockFixture } from '../../support/stores/redis/redlock-fixture.js';
 import { TestEngine } from '../../support/test-engine.js';

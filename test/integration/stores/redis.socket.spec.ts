@@ -4,7 +4,7 @@ import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { proxyFaults } from '../../support/stores/proxy-faults.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';

@@ -3,7 +3,7 @@ import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/in
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
-import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/stores/requests.js';
 import { connectBySentinel } from '../../support/stores/redis/redis-sentinel-backend.js';
 import { RedisSentinel } from '../../../tools/servers/redis/redis-sentinel.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';

@@ -12,7 +12,7 @@ import {
   type ClientSettings,
   type TestClient,
 } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { outcomeOf } from '../../support/stores/redis/redlock-fixture.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';

@@ -9,7 +9,7 @@ import {
   type ClientFamily,
   type TestClient,
 } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Redis } from 'ioredis';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
-import { NEVER, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, request, take } from '../../support/stores/requests.js';
 import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
 import { packageRedlock, type PackageOptions } from '../../support/stores/redis/redlock-package.js';
 import { elapse, until } from '../../support/time.js';

@@ -4,7 +4,7 @@ import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.
 import { voteScript, withdrawScript } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
 import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
-import { NEVER, newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import type { RedlockBackend, RedlockTestNode } from '../../support/stores/redis/redlock-backend.js';
 import {
   allFree,

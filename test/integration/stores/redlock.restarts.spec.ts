@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import type { Redis } from 'ioredis';
-import { NEVER, newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { allFree, RedlockFixture, untilAllVote } from '../../support/stores/redis/redlock-fixture.js';
 import { Gate, until } from '../../support/time.js';
 

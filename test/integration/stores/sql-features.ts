@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { expect } from '@jest/globals';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
 import { detailOf } from '../../../lib/core/errors/index.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 
 /** One user of tables, connected as some role. */
 export interface Feature {

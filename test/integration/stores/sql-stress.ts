@@ -5,7 +5,7 @@ import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/cont
 import { within } from '../../../lib/core/deadline.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { take } from '../../support/stores/redis/redis-requests.js';
+import { take } from '../../support/stores/requests.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
 import { TestEngine } from '../../support/test-engine.js';

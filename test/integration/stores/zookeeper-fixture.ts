@@ -10,7 +10,7 @@ import {
 } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { kill, patch } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
-import { request } from '../../support/stores/redis/redis-requests.js';
+import { request } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { connectedClient, ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
 import { TICK_TIME } from '../../../tools/servers/zookeeper-server.js';

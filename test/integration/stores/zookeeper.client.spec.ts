@@ -4,7 +4,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { ACL, createClient, type Client } from 'node-zookeeper-client';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { type ConnectionManager } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
-import { request, take } from '../../support/stores/redis/redis-requests.js';
+import { request, take } from '../../support/stores/requests.js';
 import { connectedClient } from '../../support/stores/zookeeper-backend.js';
 import { until } from '../../support/time.js';
 import {

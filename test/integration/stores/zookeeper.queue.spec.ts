@@ -6,7 +6,7 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { type ZookeeperLockStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { newOwner, request, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, request, take } from '../../support/stores/requests.js';
 import { asLock, TestEngine } from '../../support/test-engine.js';
 import { nextTurn, until } from '../../support/time.js';
 import {

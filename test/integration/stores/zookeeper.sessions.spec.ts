@@ -5,7 +5,7 @@ import { type Client } from 'node-zookeeper-client';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { kill } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
-import { newOwner, take } from '../../support/stores/redis/redis-requests.js';
+import { newOwner, take } from '../../support/stores/requests.js';
 import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { until } from '../../support/time.js';
 import {

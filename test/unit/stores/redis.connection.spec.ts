@@ -7,7 +7,7 @@ import { RedisKeys } from '../../../lib/stores/redis/store/redis-keys.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { ReplicaConfirmations } from '../../../lib/stores/redis/store/redis-replicas.js';
 import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
-import { newOwner } from '../../support/stores/redis/redis-requests.js';
+import { newOwner } from '../../support/stores/requests.js';
 import { elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 

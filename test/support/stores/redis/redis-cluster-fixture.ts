@@ -4,7 +4,7 @@ import { EngineProcess } from '../../../../lib/testing/conformance/engine-proces
 import { clusterClients, type ClusterFamily } from './redis-cluster-clients.js';
 import { RedisCluster } from '../../../../tools/servers/redis/redis-cluster.js';
 import { until } from '../../time.js';
-import { request } from './redis-requests.js';
+import { request } from '../requests.js';
 
 let count = 0;
 

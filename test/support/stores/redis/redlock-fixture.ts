@@ -3,7 +3,7 @@ import type { LockStore } from '../../../../lib/core/contract/index.js';
 import { redlockStore, type RedlockStoreOptions } from '../../../../lib/stores/redis/redlock/index.js';
 import { TestEngine } from '../../test-engine.js';
 import { until } from '../../time.js';
-import { take } from './redis-requests.js';
+import { take } from '../requests.js';
 import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
 
 /** In ms: survives a stall of one second. */

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../../lib/core/contract/index.js';
+import type { AcquireRequest, LockStore, QueueStatus, StoreHold } from '../../../lib/core/contract/index.js';
 
 /** In ms: longer than any test. With this ttl, poll interval and reservation ttl, only a message can wake a waiter. */
 export const NEVER = 600_000;
@@ -12,7 +12,7 @@ export interface TestRequest extends AcquireRequest {
   readonly statuses: QueueStatus[];
 }
 
-/** What the engine would ask for. */
+/** Returns a request as the engine would make it. */
 export function request(key: string, changes: Partial<AcquireRequest> = {}): TestRequest {
   const statuses: QueueStatus[] = [];
   return {
@@ -29,7 +29,7 @@ export function request(key: string, changes: Partial<AcquireRequest> = {}): Tes
   };
 }
 
-/** Takes the key or fails. */
+/** Acquires the key, and rejects if it is held. */
 export async function take(store: LockStore, key: string, changes: Partial<AcquireRequest> = {}): Promise<StoreHold> {
   const result = await store.acquire(request(key, changes));
   if (!result.acquired) throw new Error(`"${key}" is held by ${result.holder?.label ?? 'somebody'}`);
