@@ -19,7 +19,7 @@ import { bindInterceptor, requireRequest } from '../nest/interceptors/intercepto
 import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
 import { isEventHandler } from '../nest/nest-internals.js';
-import { injectedRef, injectService } from '../nest/runtime-ref.js';
+import { injectedRef, injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show } from '../utils/show.js';
 import { fingerprintOf } from './fingerprint.js';
 import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
@@ -162,7 +162,7 @@ export function Idempotent(
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     addRecordLease(target, name, wrapped, idempotent.id);
     (descriptor as PropertyDescriptor).value = wrapped;
-    injectService(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
+    injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
     if (hasContextPlaceholder) requireRequest(target, name, callSite);
     bindInterceptor(target, name, descriptor);
   };

@@ -136,13 +136,13 @@ export function runtimeRefOf(self: unknown, callSite: string): LockRuntimeRef {
   return injectedRef(self, LOCK_RUNTIME, callSite) as LockRuntimeRef;
 }
 
-/** Makes Nest inject a service into a property of the class. Repeated calls for the same property have no effect. */
-export function injectService(
+/** Makes Nest inject a module's {@link RuntimeRef} into the class. Repeated calls for the same slot have no effect. */
+export function injectRuntimeRef(
   target: object,
-  service: Type = LockRuntimeRef,
+  token: Type<RuntimeRef<unknown>> = LockRuntimeRef,
   { property, customProviders } = LOCK_RUNTIME,
 ): void {
   if (customProviders.prototypes.has(target)) return;
   customProviders.prototypes.add(target);
-  Inject(service)(target, property);
+  Inject(token)(target, property);
 }

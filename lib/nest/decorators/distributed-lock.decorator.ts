@@ -14,7 +14,7 @@ import {
 import { show } from '../../utils/show.js';
 import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
 import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
-import { injectService } from '../runtime-ref.js';
+import { injectRuntimeRef } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
 import { lockedAsyncIterable, lockedObservable, lockedPromise, type ContendedCall } from './locked-method.js';
 import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from '../method-decorator.js';
@@ -184,7 +184,7 @@ function lockedBy(key: KeySource, options: object) {
     });
     descriptor.value = keepIdentity(locked, method);
     addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
-    injectService(target);
+    injectRuntimeRef(target);
     bindInterceptor(target, name, descriptor);
   };
 }

@@ -9,7 +9,7 @@ import {
   streamShapeOf,
   type Method,
 } from '../method-decorator.js';
-import { injectService, runtimeRefOf } from '../runtime-ref.js';
+import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledRun } from './scheduler.js';
 
 /**
@@ -66,7 +66,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     };
     (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
     job.markOn(target, name);
-    injectService(target);
+    injectRuntimeRef(target);
   };
 }
 
