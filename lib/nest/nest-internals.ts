@@ -2,20 +2,25 @@
 // effect if Nest changes it.
 import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
+import {
+  HOST_METADATA,
+  INTERCEPTORS_METADATA,
+  PATH_METADATA,
+  ROUTE_ARGS_METADATA,
+  SSE_METADATA,
+  VERSION_METADATA,
+} from '@nestjs/common/constants.js';
 import type { ApplicationConfig, DiscoveryService, ModulesContainer } from '@nestjs/core';
 import type { EventEmitter } from 'node:events';
 import { isDeepStrictEqual, types } from 'node:util';
 import { isObject, optionError } from '../core/options/index.js';
 
-/** The metadata that `@UseInterceptors()` writes. */
-const INTERCEPTORS = '__interceptors__';
-
-/** The metadata that `@Get()` and the other route decorators write. */
-const ROUTE_PATH = 'path';
-
-/** The metadata by which Nest recognizes handlers, with the type of their execution context. */
+/**
+ * The metadata by which Nest recognizes handlers, with the type of their execution context. The packages that define
+ * the other keys are optional, so their constants cannot be imported.
+ */
 const HANDLER_METADATA = [
-  [ROUTE_PATH, 'http'],
+  [PATH_METADATA, 'http'],
   ['microservices:pattern', 'rpc'],
   ['websockets:message_mapping', 'ws'],
   ['graphql:resolver_type', 'graphql'],
@@ -34,12 +39,12 @@ export function setModuleDistance(modules: ModulesContainer, type: object, dista
 
 /** Returns the interceptors of a class or a method. */
 export function interceptorsOf(target: object): unknown[] {
-  return (Reflect.getMetadata(INTERCEPTORS, target) ?? []) as unknown[];
+  return (Reflect.getMetadata(INTERCEPTORS_METADATA, target) ?? []) as unknown[];
 }
 
 /** Replaces the interceptors of a class or a method. `@UseInterceptors()` can only append. */
 export function setInterceptors(target: object, interceptors: readonly unknown[]): void {
-  Reflect.defineMetadata(INTERCEPTORS, interceptors, target);
+  Reflect.defineMetadata(INTERCEPTORS_METADATA, interceptors, target);
 }
 
 /**
@@ -63,7 +68,7 @@ export function transportsOf(method: object): (typeof HANDLER_METADATA)[number][
 
 /** Whether a handler has `@Sse()`. */
 export function isSseHandler(handler: object): boolean {
-  return Reflect.hasMetadata('__sse__', handler);
+  return Reflect.hasMetadata(SSE_METADATA, handler);
 }
 
 /** Whether a handler has `@EventPattern()`. */
@@ -120,19 +125,19 @@ const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
 
 /** Whether Nest calls a method as the handler of an HTTP route. */
 export function isRouteHandler(method: object): boolean {
-  return Reflect.hasMetadata(ROUTE_PATH, method);
+  return Reflect.hasMetadata(PATH_METADATA, method);
 }
 
 /** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */
 export function routeConstraints(type: object, handler: object): unknown[] {
   const metadata = (name: string): unknown => Reflect.getMetadata(name, handler) ?? Reflect.getMetadata(name, type);
   const ofFastify = Object.entries(metadata('__fastify_route_constraints__') ?? {}).map((entry) => entry.join('='));
-  return [metadata('__version__'), metadata('host'), ofFastify].flat().filter(Boolean);
+  return [metadata(VERSION_METADATA), metadata(HOST_METADATA), ofFastify].flat().filter(Boolean);
 }
 
 /** Reads the parameter decorators of a route handler. Other transports use the same metadata with other meanings. */
 export function routeParameters(type: object, method: string): RouteParameters {
-  const metadata = (Reflect.getMetadata('__routeArguments__', type, method) ?? {}) as Readonly<
+  const metadata = (Reflect.getMetadata(ROUTE_ARGS_METADATA, type, method) ?? {}) as Readonly<
     Record<string, { readonly index: number; readonly data?: unknown }>
   >;
   return new Map(
@@ -148,7 +153,7 @@ export function routeParameters(type: object, method: string): RouteParameters {
  */
 export function hostParameters(context: ExecutionContext): unknown {
   const { hosts, hostname } = context.getArgByIndex<{ readonly hosts?: unknown; readonly hostname?: string }>(0);
-  return hosts ?? (Reflect.getMetadata('host', context.getClass()) ? hostname : undefined);
+  return hosts ?? (Reflect.getMetadata(HOST_METADATA, context.getClass()) ? hostname : undefined);
 }
 
 /** Whether `method` may be wrapped by `@Transactional()` of nestjs-cls, which leaves no metadata but a Proxy. */

@@ -25,7 +25,7 @@ async function startAndStop(providers: (typeof Payments)[]): Promise<void> {
 }
 
 it.each(['path', 'host', '__version__', '__sse__', '__routeArguments__'])(
-  'refuses @Idempotent() at start-up, and nothing else, if Nest renames the metadata %s',
+  'refuses @Idempotent() at start-up, and nothing else, if Nest no longer writes the metadata %s',
   async (renamed) => {
     const { defineMetadata } = Reflect;
     jest
