@@ -20,6 +20,12 @@ test('has fewer than 400 files', () => {
   expect(sandbox.files.length).toBeLessThan(400);
 });
 
+// npm 11 warns about each of these, and other package managers ask for an approval.
+test('has no script that runs at installation', () => {
+  const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: object };
+  expect(Object.keys(scripts).filter((name) => /^(pre|post)?(install|prepare)$/.test(name))).toEqual([]);
+});
+
 test('includes every file that the documentation links to', () => {
   const pages = packed(/\.md$/);
   expect(pages).toContain('docs/README.md');
