@@ -246,7 +246,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** @throws LockUnavailableError if the store fails */
   inspect(backend: Backend, key: string): Promise<StoreInspection | undefined> {
-    return callStore(backend, key, () => checkedInspect(backend.store, key));
+    return callStore(backend, 'inspect', key, () => checkedInspect(backend.store, key));
   }
 
   /**
@@ -264,13 +264,13 @@ export class LockEngine implements LockTelemetrySource {
         `the store "${name}" (${store.name}) cannot list its keys. Use inspect() for a single key`,
       );
     }
-    return callStore(backend, `${request.prefix}*`, () => list(request));
+    return callStore(backend, 'list', `${request.prefix}*`, () => list(request));
   }
 
   /** @throws LockUnavailableError if the store fails */
   forceRelease(backend: Backend, key: string): Promise<boolean> {
     const queues = this.#queuesOf(backend);
-    return callStore(backend, key, async () => {
+    return callStore(backend, 'force-release', key, async () => {
       const evicted = queues.get(key)?.leases ?? [];
       const released = checkReleased(backend.store, 'forceRelease()', await backend.store.forceRelease(key));
       queues.get(key)?.onForceRelease(evicted);
@@ -486,11 +486,11 @@ function traced<T>({ holds }: HoldSet, body: LockBody<T>): LockBody<T> {
   return trace === undefined ? body : (lock) => trace.run(() => Promise.resolve(body(lock)));
 }
 
-async function callStore<T>(backend: Backend, key: string, operation: () => Promise<T>): Promise<T> {
+async function callStore<T>(backend: Backend, verb: string, key: string, operation: () => Promise<T>): Promise<T> {
   try {
     if (!backend.isOpen) await backend.open();
     return await operation();
   } catch (cause) {
-    throw new LockUnavailableError(`Could not inspect or release "${key}": ${backend.failure(cause)}`, { key, cause });
+    throw new LockUnavailableError(`Could not ${verb} "${key}": ${backend.failure(cause)}`, { key, cause });
   }
 }

@@ -316,6 +316,15 @@ describe('forceRelease', () => {
   });
 });
 
+it('names the operation that a failing store has prevented', async () => {
+  for (const method of ['inspect', 'list', 'forceRelease'])
+    Object.assign(store, { [method]: () => Promise.reject(new Error('down')) });
+  const failure = (start: string) => ({ code: 'LOCK_UNAVAILABLE', detail: expect.stringContaining(start) });
+  await expect(locks.inspect('k')).rejects.toMatchObject(failure('Could not inspect "k"'));
+  await expect(locks.list({ prefix: 'k:' })).rejects.toMatchObject(failure('Could not list "k:*"'));
+  await expect(locks.forceRelease('k')).rejects.toMatchObject(failure('Could not force-release "k"'));
+});
+
 describe('several keys', () => {
   it('time out within wait, even when the store has stopped responding', async () => {
     const other = start('other');
