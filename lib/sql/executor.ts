@@ -1,6 +1,7 @@
 import { hasMethod, optionError, type Rule } from '../core/options/index.js';
 import { show } from '../utils/show.js';
 import {
+  MOCK_ADVICE,
   recognize,
   type Client,
   type Connections,
@@ -92,7 +93,9 @@ export function poolSource<Pool>(dialect: SqlDialect, check: Rule<Pool>, instead
 
 function supported(given: unknown, name: string, callSite: string): Client & { readonly dialect: SqlDialect } {
   const client = recognize(given);
-  if (client === undefined) throw optionError(callSite, `${name} is ${show(given)}. Pass ${ACCEPTED}`);
+  // An automatic mock has the members of every library, and each of them is a function.
+  if (client === undefined || typeof client.database === 'function')
+    throw optionError(callSite, `${name} is ${show(given)}. Pass ${ACCEPTED}. ${MOCK_ADVICE}`);
   const dialect = dialectOf(client.database);
   if (dialect !== undefined) return { ...client, dialect };
   throw optionError(

@@ -126,10 +126,14 @@ const hidesSettings = (instead: string): UnusableReason =>
 const computesSettings = (where: string, instead: string): UnusableReason =>
   ` whose connection settings depend on ${where}, so that the store cannot copy them. Pass ${instead}`;
 
+/** The last sentence of each error that a mocked client can cause. */
+export const MOCK_ADVICE =
+  'If this is a mock, see "Database clients" in docs/guides/testing.md of nestjs-distributed-lock';
+
 function unknownVersion(library: keyof typeof TESTED_VERSIONS): LockOptionsError {
   return new LockOptionsError(
     `This version of ${library} lacks a private member that the package needs. Use ${library} ${TESTED_VERSIONS[library]}, with which it is tested. ` +
-      'Or pass an adapter { dialect, query, execute } instead, and connection settings to a store.',
+      `Or pass an adapter { dialect, query, execute } instead, and connection settings to a store. ${MOCK_ADVICE}.`,
   );
 }
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import { DummyDriver, Kysely, PostgresAdapter, PostgresIntrospector, PostgresQueryCompiler } from 'kysely';
@@ -7,9 +7,10 @@ import pg from 'pg';
 import { Sequelize, Transaction } from 'sequelize';
 import { DataSource } from 'typeorm';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
+import { fencedRow } from '../../../lib/fencing/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
+import { lockInTransaction, onceInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 
 /** Returns the error message for a value that is not an open transaction. */
 async function refusal(tx: unknown): Promise<string> {
@@ -80,6 +81,27 @@ describe('lockInTransaction rejects values that are not an open transaction', ()
       expect(await refusal(given)).toMatch(/tx is a Pool of mysql2.*Pass a connection from pool\.getConnection\(\)/);
     }
     await pool.promise().end();
+  });
+});
+
+describe('a mocked client', () => {
+  /** Creates each member when it is read, like `mockDeep()` of jest-mock-extended. */
+  const deepMock = (target: object = {}): object =>
+    new Proxy(target, {
+      get: (_, name): unknown => (name in target ? Reflect.get(target, name) : deepMock(jest.fn())),
+    });
+
+  it.each([
+    ['an automatic mock', deepMock()],
+    ['a mock of the raw methods of Prisma', { $queryRawUnsafe: jest.fn(), $executeRawUnsafe: jest.fn() }],
+    ['a mock of a Prisma model', { account: { update: jest.fn() } }],
+    ['a mock of an EntityManager', { query: jest.fn(), save: jest.fn() }],
+  ])('is referred to the testing guide: %s', async (_title, mock) => {
+    const advice = 'If this is a mock, see "Database clients" in docs/guides/testing.md';
+    const db = mock as SqlClient;
+    expect(await refusal(db)).toContain(advice);
+    await expect(onceInTransaction(db, 'k', () => undefined)).rejects.toThrow(advice);
+    expect(() => fencedRow(db, 1n, { table: 'account', where: { id: 1 } })).toThrow(advice);
   });
 });
 
