@@ -109,7 +109,7 @@ export class LockService {
 
   /**
    * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at
-   * run time.
+   * run time. In a `CronJob` that you create yourself, catch its errors: not every version of `cron` handles them.
    *
    * @returns the result of `body`, or `undefined` if this instance skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time

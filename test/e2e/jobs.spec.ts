@@ -716,7 +716,7 @@ describe('the keys of jobs', () => {
     class One extends Base {}
     @Injectable()
     class Two extends Base {}
-    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*its own key/);
+    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*its own key[^.]*\.$/);
     expect(await start(One)).toHaveProperty('get');
 
     const [mail, billing] = [0, 0].map(() => {
@@ -745,7 +745,7 @@ describe('the keys of jobs', () => {
       async run(): Promise<void> {}
     }
     expect(await start(Left, Right)).toHaveProperty('get');
-    expect(await start(Left, Rival)).toMatch(/both use the key "shared"/);
+    expect(await start(Left, Rival)).toMatch(/both use the key "shared".*its own key.*@DistributedLock\('shared'/);
   });
 
   /** Returns a module that is registered for two regions, and provides one class with the decorators. */

@@ -136,9 +136,14 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       }
       const rival = this.elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
       if (rival === undefined) continue;
+      // With separate keys alone, jobs that were meant to exclude each other would overlap.
+      const exclusion =
+        other !== undefined && haveGivenKeys(one, other)
+          ? ` If they must not run at the same time, also add @DistributedLock('${key}', { wait: '30m' }) to both, as their last decorator.`
+          : '';
       throw new LockOptionsError(
         `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ` +
-          "Give each its own key, as in @OnOneInstance('nightly-export').",
+          `Give each its own key, as in @OnOneInstance('nightly-export').${exclusion}`,
       );
     }
   }
@@ -166,7 +171,11 @@ function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobIn
 function mayShare(one: JobInstance, other: JobInstance): boolean {
   const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
   const shareClaims = one.hasClaims && other.hasClaims;
-  return one.job.givenKey !== undefined && other.job.givenKey !== undefined && !shareTicks && !shareClaims;
+  return haveGivenKeys(one, other) && !shareTicks && !shareClaims;
+}
+
+function haveGivenKeys(one: JobInstance, other: JobInstance): boolean {
+  return one.job.givenKey !== undefined && other.job.givenKey !== undefined;
 }
 
 /** Provides one {@link JobRegistry} for an application, however many `LockModule`s it has. */

@@ -2,14 +2,25 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, Module, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
+import { CronJob } from 'cron';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { LeaderElection, lockKey, LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
+import {
+  DistributedLock,
+  LeaderElection,
+  lockKey,
+  LockModule,
+  LockService,
+  OnOneInstance,
+} from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { testLocks } from '../../../lib/testing/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
+import { Gauge } from '../../support/nest/application.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
 const NEST = { Cron, Injectable, Logger, Module, ScheduleModule, SchedulerRegistry };
+const LOCKS = { DistributedLock, lockKey, LockModule, LockService, OnOneInstance };
 const SCRIPT = { RUN_JOBS: 'false' };
 
 const cleanUps = useCleanUps();
@@ -28,7 +39,7 @@ const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 /** Returns the classes of the example that contains `text`. Its store is in memory, so that time can be virtual. */
 function load(text: string, env = {}): Promise<Record<string, Type>> {
   const example = examples('ts').find(({ file, code }) => file === 'docs/guides/jobs.md' && code.includes(text))!;
-  const scope = { ...NEST, lockKey, LockModule, LockService, redisStore: () => store, process: { env } };
+  const scope = { ...NEST, ...LOCKS, CronJob, redisStore: () => store, process: { env } };
   return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
 }
 
@@ -97,4 +108,36 @@ it('jobs.md: the report of each tenant starts once, and each failure is logged',
   await passTick();
   expect(send.mock.calls).toEqual([['north'], ['south']]);
   expect(errors).toEqual([expect.stringContaining('north'), expect.stringContaining('south')]);
+});
+
+it('jobs.md: two jobs with a common lock each run once, one after the other', async () => {
+  const { LedgerJobs } = await load('LedgerJobs');
+  const gauge = new Gauge();
+  const update = jest.fn((_step: string) => gauge.run(60_000));
+  for (let count = 0; count < 2; count += 1) {
+    const app = await boot({}, { providers: [LedgerJobs!] });
+    Object.assign(app.get(LedgerJobs!), { update });
+  }
+  await jest.advanceTimersByTimeAsync(300_000);
+  expect(update.mock.calls.sort()).toEqual([['import'], ['settle']]);
+  expect(gauge.most).toBe(1);
+  expect(errors).toEqual([]);
+});
+
+it('jobs.md: your own CronJob runs each tick once, and logs an outage', async () => {
+  const { TenantSchedules } = await load('TenantSchedules');
+  const send = jest.fn();
+  const locks = testLocks();
+  store = locks.options.store;
+  for (let count = 0; count < 2; count += 1) {
+    const app = await boot({}, { providers: [TenantSchedules!] });
+    const schedules = app.get<{ schedule(tenant: string, cronTime: string): void }>(TenantSchedules!);
+    Object.assign(schedules, { send }).schedule('north', '0 * * * *');
+  }
+  await passTick();
+  expect(errors).toEqual([]);
+  locks.unavailable();
+  await jest.advanceTimersByTimeAsync(65 * 60_000);
+  expect(send.mock.calls).toEqual([['north']]);
+  expect(errors).toEqual(Array(2).fill(expect.stringMatching(/north failed: LockUnavailableError/)));
 });
