@@ -1,7 +1,8 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import type { Hold } from '../../lib/core/engine/hold.js';
 import { LockErrorCode } from '../../lib/core/errors/index.js';
-import { fencedKey, type FenceClient } from '../../lib/fencing/index.js';
+import type { FenceClient } from '../../lib/fencing/redis-fence.js';
+import { fencedKey } from '../../lib/fencing/index.js';
 import type { RedisStoreOptions } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { until } from '../support/time.js';

@@ -14,12 +14,12 @@ import { text } from 'node:stream/consumers';
 import pg from 'pg';
 import { Column, DataSource, Entity, PrimaryColumn, type DataSourceOptions } from 'typeorm';
 import { isLockError, LockErrorCode, LockException, LockFencedError } from '../../../lib/core/errors/index.js';
+import type { FenceClient } from '../../../lib/fencing/redis-fence.js';
 import {
   fencedKey,
   fencedRow,
   fencingFrom,
   fencingHeaders,
-  type FenceClient,
   type SqlAdapter,
   type SqlClient,
 } from '../../../lib/fencing/index.js';
