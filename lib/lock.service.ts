@@ -69,6 +69,7 @@ export class LockService {
    * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is
    *   released
    * @throws LockOptionsError for a malformed handle, or a store that cannot pass locks between processes
+   * @experimental It can change in any release.
    */
   resume(handle: string, options?: ResumeOptions): Promise<Lock> {
     return resume(this.runtime, handle, options);

@@ -133,6 +133,8 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
  * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key
  *   that the client sends
  * @throws LockKeyError, LockOptionsError when the class is defined or the application starts, for an unsupported use
+ * @experimental On GraphQL, WebSocket and microservice handlers, its behaviour can change in any release. It is stable
+ *   on HTTP routes and on the methods of services.
  */
 export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),

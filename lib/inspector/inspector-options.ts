@@ -5,6 +5,11 @@ import { show } from '../utils/show.js';
 /** A guard class or instance, as accepted by `@UseGuards()`. */
 export type InspectorGuard = Type<CanActivate> | CanActivate;
 
+/**
+ * The options of `LockInspectorModule`.
+ *
+ * @experimental It can change in any release.
+ */
 export interface LockInspectorOptions {
   /**
    * Whether the page shows keys, which may contain personal data, instead of templates such as `order:<orderId>`.
@@ -16,6 +21,8 @@ export interface LockInspectorOptions {
 /**
  * The options that define the route. With `forRootAsync()`, pass them next to `useFactory` instead of returning them
  * from it.
+ *
+ * @experimental It can change in any release.
  */
 export interface InspectorRoute {
   /** The path of the page, after the application's global prefix. @default 'locks' */

@@ -54,6 +54,8 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
 /**
  * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
  * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
+ *
+ * @experimental It can change in any release.
  */
 @Module({ providers: [InspectorService, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends definition.ConfigurableModuleClass {

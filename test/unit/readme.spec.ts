@@ -32,3 +32,10 @@ it('has pages that explain every option and every error', () => {
   for (const code of Object.values(LockErrorCode))
     expect(read('docs/reference/errors.md')).toContain(`| \`${code}\` |`);
 });
+
+it('the stability table has every entry point', () => {
+  const { exports } = JSON.parse(read('package.json')) as { exports: object };
+  const subpaths = Object.keys(exports).flatMap((path) => /^\.(\/[\w-]+)$/.exec(path)?.[1] ?? []);
+  const listed = read('docs/reference/stability.md').match(/(?<=`)\/[\w-]+(?=`)/g)!;
+  expect(listed.sort()).toEqual(subpaths.sort());
+});

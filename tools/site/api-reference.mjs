@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Application, Converter } from 'typedoc';
+import { Application, Converter, OptionDefaults } from 'typedoc';
 import { ENTRY_POINTS } from '../../scripts/entry-points.mjs';
 import { root } from '../shared/root.mjs';
 
@@ -37,6 +37,9 @@ export async function readApi(folder = 'nowhere') {
     out: folder,
     basePath: root,
     entryPoints: pages.map(({ file }) => join(root, file)),
+    // As a block, the tag can say which part of an API it applies to.
+    blockTags: [...OptionDefaults.blockTags, '@experimental'],
+    modifierTags: OptionDefaults.modifierTags.filter((tag) => tag !== '@experimental'),
     pageTitleTemplates: { module: ({ rawName }) => importedAs(rawName) },
   });
   // Files are where it suits the library. Its users know the names that they import.

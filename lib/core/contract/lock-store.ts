@@ -39,6 +39,8 @@ export const HAND_OFF_BITS = 10n;
  * One rule covers all kinds: a request is granted if no earlier request is waiting, and the number of holders would not
  * exceed the `limit` of any of them. An exclusive lock is a single permit. Shared holders and permit holders exclude
  * each other, because one shared hold can represent many readers in a process.
+ *
+ * @experimental It can change in any release.
  */
 export interface LockMode {
   readonly kind: 'exclusive' | 'shared' | 'permits';
@@ -58,7 +60,11 @@ export function modeOf(limit: number): LockMode {
   return limit === Infinity ? SHARED : { kind: 'permits', limit };
 }
 
-/** What the store knows about the holder of a contended key. */
+/**
+ * What the store knows about the holder of a contended key.
+ *
+ * @experimental It can change in any release.
+ */
 export interface HolderInfo {
   /** The label of the holding process: its `instance` option, or its host name and process id. */
   readonly label?: string;
@@ -66,7 +72,11 @@ export interface HolderInfo {
   readonly remaining?: number;
 }
 
-/** The status that a store reports while a request is waiting. */
+/**
+ * The status that a store reports while a request is waiting.
+ *
+ * @experimental It can change in any release.
+ */
 export type QueueStatus =
   | {
       readonly kind: 'contended';
@@ -76,7 +86,11 @@ export type QueueStatus =
     }
   | { readonly kind: 'unreachable'; readonly cause: unknown };
 
-/** The argument of {@link LockStore.acquire}. */
+/**
+ * The argument of {@link LockStore.acquire}.
+ *
+ * @experimental It can change in any release.
+ */
 export interface AcquireRequest {
   /** A non-empty, well-formed string. Keys must be compared exactly, code unit by code unit. */
   readonly key: string;
@@ -106,13 +120,21 @@ export interface AcquireRequest {
   onStatus(status: QueueStatus): void;
 }
 
-/** A change of the owner of an exclusive lock. */
+/**
+ * A change of the owner of an exclusive lock.
+ *
+ * @experimental It can change in any release.
+ */
 export interface TransferRequest extends Pick<AcquireRequest, 'key' | 'owner' | 'label' | 'ttl'> {
   /** The owner token that must hold the key now. */
   readonly from: string;
 }
 
-/** The result of {@link LockStore.acquire}. If the outcome is unknown, the method rejects instead. */
+/**
+ * The result of {@link LockStore.acquire}. If the outcome is unknown, the method rejects instead.
+ *
+ * @experimental It can change in any release.
+ */
 export type AcquireResult =
   | { readonly acquired: true; readonly hold: StoreHold }
   | {
@@ -129,7 +151,11 @@ export type AcquireResult =
       readonly retryIn?: number | undefined;
     };
 
-/** A lock that the store has granted. */
+/**
+ * A lock that the store has granted.
+ *
+ * @experimental It can change in any release.
+ */
 export interface StoreHold {
   /** The key of the request. */
   readonly key: string;
@@ -160,7 +186,11 @@ export interface StoreHold {
   release(): Promise<boolean>;
 }
 
-/** The outcome of one renewal. */
+/**
+ * The outcome of one renewal.
+ *
+ * @experimental It can change in any release.
+ */
 export type RenewOutcome =
   | 'renewed'
   /** The owner no longer holds the key. A renewal must never re-create it. */
@@ -168,7 +198,11 @@ export type RenewOutcome =
   /** The store did not confirm the renewal. The engine retries until the lease expires. */
   | 'unknown';
 
-/** A request to renew one lease. */
+/**
+ * A request to renew one lease.
+ *
+ * @experimental It can change in any release.
+ */
 export interface RenewRequest {
   /** The hold that {@link LockStore.acquire} returned. */
   readonly hold: StoreHold;
@@ -176,7 +210,11 @@ export interface RenewRequest {
   readonly ttl: number;
 }
 
-/** One holder of a key, as reported by {@link LockStore.inspect}. Fields that the store does not know are omitted. */
+/**
+ * One holder of a key, as reported by {@link LockStore.inspect}. Fields that the store does not know are omitted.
+ *
+ * @experimental It can change in any release.
+ */
 export interface StoreHolder {
   /** The holder's owner token. If it is omitted, `label` is required. */
   readonly owner?: string | undefined;
@@ -190,7 +228,11 @@ export interface StoreHolder {
   readonly fence?: bigint | undefined;
 }
 
-/** The state of a held key. The inherited fields describe its oldest holder. */
+/**
+ * The state of a held key. The inherited fields describe its oldest holder.
+ *
+ * @experimental It can change in any release.
+ */
 export interface StoreInspection extends StoreHolder {
   /** The number of processes that are queued for the key. */
   readonly waiters?: number | undefined;
@@ -200,7 +242,11 @@ export interface StoreInspection extends StoreHolder {
   readonly limit?: number | undefined;
 }
 
-/** The argument of {@link LockStore.list}. */
+/**
+ * The argument of {@link LockStore.list}.
+ *
+ * @experimental It can change in any release.
+ */
 export interface ListRequest {
   /** A prefix that the listed keys must start with. */
   readonly prefix: string;
@@ -215,6 +261,11 @@ export function isListed(key: string, { prefix, exclude }: ListRequest): boolean
   return key.startsWith(prefix) && !(exclude !== undefined && key.startsWith(exclude));
 }
 
+/**
+ * A held key and its state, as returned by {@link LockStore.list}.
+ *
+ * @experimental It can change in any release.
+ */
 export interface ListedKey extends StoreInspection {
   readonly key: string;
 }
@@ -228,6 +279,9 @@ export interface ListedKey extends StoreInspection {
  * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such
  * as `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with
  * `retryable: false`, such as a wrong password, ends a wait immediately.
+ *
+ * @experimental Its members are the API for store authors, and can change in any release. Passing a store of this
+ *   package to the module is stable.
  */
 export interface LockStore {
   /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
@@ -323,6 +377,7 @@ export interface LockStore {
  * @param start the time at which the request that acquired or renewed the lease was sent, not when its reply arrived
  * @param ttl the lease time in milliseconds
  * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
+ * @experimental It can change in any release.
  */
 export function leaseDeadline(start: number, ttl: number): number {
   return start + ttl - (ttl * 0.01 + 2);

@@ -1,4 +1,8 @@
-/** The result of {@link RecordStore.acquire}. */
+/**
+ * The result of {@link RecordStore.acquire}.
+ *
+ * @experimental It can change in any release.
+ */
 export type RecordState =
   /** No record existed, and the caller now holds the key. */
   | { readonly state: 'acquired' }
@@ -7,7 +11,11 @@ export type RecordState =
   /** An earlier run has completed, and `response` is its stored result. */
   | { readonly state: 'completed'; readonly fingerprint: string; readonly response: unknown };
 
-/** A subscription to the end of a key's run. */
+/**
+ * A subscription to the end of a key's run.
+ *
+ * @experimental It can change in any release.
+ */
 export interface RecordWatch {
   /**
    * Whether notifications are currently being delivered. If not, the caller polls frequently. Read before each
@@ -24,6 +32,9 @@ export interface RecordWatch {
  *
  * Durations are whole milliseconds, from 1 ms to several weeks. Keys are arbitrary strings, compared exactly by code
  * unit.
+ *
+ * @experimental Its members are the API for store authors, and can change in any release. Passing a store of this
+ *   package to the module is stable.
  */
 export interface RecordStore {
   /** The backend's name, for messages. */

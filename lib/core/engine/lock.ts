@@ -72,6 +72,7 @@ export interface Lock extends AsyncDisposable {
    *   a session. The lock is still held
    * @throws LockLostError if the lock is no longer held
    * @throws LockUnavailableError if the store does not reply. The lock is released in the background
+   * @experimental It can change in any release.
    */
   detach(ttl?: Duration): Promise<string>;
   /** Returns the summary that `JSON.stringify(lock)` and `console.log(lock)` show. */

@@ -122,7 +122,11 @@ function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly str
   };
 }
 
-/** The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached. */
+/**
+ * The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached.
+ *
+ * @experimental It can change in any release.
+ */
 export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'renew' | 'maxHold' | 'template'>;
 
 const CALL_SITE = 'resume()';

@@ -13,6 +13,8 @@ interface RecordSourceRegistry {
  * closes it at shutdown.
  *
  * @param storage the class `IdempotencyStorage` of `@nestjs/idempotency`
+ * @experimental It is tested against the store contract of `@nestjs/idempotency`, not against the package, and can
+ *   change in any release.
  * @example
  * ```ts
  * providers: [provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: 'redis://localhost:6379' }))]

@@ -16,6 +16,8 @@ interface LockSourceRegistry {
  * @param storage the class `LocksStorage` of `@nestjs/locks`
  * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, SQLite or memory
  * @throws LockOptionsError when the store lacks either
+ * @experimental It is tested against the store contract of `@nestjs/locks`, not against the package, and can change in
+ *   any release.
  * @example
  * ```ts
  * providers: [provideLockStore(LocksStorage, redisStore({ url: 'redis://localhost:6379' }))]
@@ -38,7 +40,12 @@ export function provideLockStore(
   };
 }
 
-/** Adapts a store to `@nestjs/locks` for manual registration: `storage.registerSource(lockStoreOf(store))`. */
+/**
+ * Adapts a store to `@nestjs/locks` for manual registration: `storage.registerSource(lockStoreOf(store))`.
+ *
+ * @experimental It is tested against the store contract of `@nestjs/locks`, not against the package, and can change in
+ *   any release.
+ */
 export function lockStoreOf(store: LockStore): NestjsLockStore {
   return new NestjsLockStore(store);
 }

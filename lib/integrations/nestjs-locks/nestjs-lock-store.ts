@@ -7,7 +7,11 @@ import { LockContendedError, LockUnavailableError } from '../../core/errors/inde
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
 
-/** The result of {@link NestjsLockStore.acquire}. */
+/**
+ * The result of {@link NestjsLockStore.acquire}.
+ *
+ * @experimental It can change in any release.
+ */
 export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };
 
 const NAME = 'nestjs-locks';
@@ -48,6 +52,8 @@ class LongerSessions implements LockStore {
 /**
  * Adapts a `LockStore` to the store interface of `@nestjs/locks`. Methods make one attempt, and reject if the store
  * does not respond.
+ *
+ * @experimental It can change in any release.
  */
 export class NestjsLockStore {
   private readonly engine: LockEngine;

@@ -3,13 +3,23 @@ import type { LockMode, LockStore, RecordStore, StoreGuarantees } from '../../co
 /**
  * A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by
  * mistake.
+ *
+ * @experimental It can change in any release.
  */
 export type Hook<T> = T | `not applicable: ${string}`;
 
-/** Ends a fault. */
+/**
+ * Ends a fault.
+ *
+ * @experimental It can change in any release.
+ */
 export type EndFault = () => Promise<void> | void;
 
-/** Hooks that inject faults into the backend. A fault affects every store, including those created while it lasts. */
+/**
+ * Hooks that inject faults into the backend. A fault affects every store, including those created while it lasts.
+ *
+ * @experimental It can change in any release.
+ */
 export interface ConformanceHooks {
   /** Makes the server stop responding, as SIGSTOP does. Connections stay open and its clock keeps running. */
   readonly pauseServer: Hook<() => Promise<EndFault> | EndFault>;
@@ -26,13 +36,19 @@ export interface ConformanceHooks {
 /**
  * Creates an unopened store with non-default client settings. `timeout` is that of
  * {@link StoreConformance.createStore}. A function passed to `onEnd` runs after the test.
+ *
+ * @experimental It can change in any release.
  */
 export type CreateWithSettings = (
   timeout: number,
   onEnd: (undo: () => unknown) => void,
 ) => LockStore | Promise<LockStore>;
 
-/** The description of a store for {@link storeConformance}. */
+/**
+ * The description of a store for {@link storeConformance}.
+ *
+ * @experimental It can change in any release.
+ */
 export interface StoreConformance {
   /**
    * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
@@ -75,7 +91,11 @@ export interface StoreConformance {
   readonly sessionTime?: number;
 }
 
-/** The description of a record store for {@link recordConformance}. */
+/**
+ * The description of a record store for {@link recordConformance}.
+ *
+ * @experimental It can change in any release.
+ */
 export interface RecordConformance {
   /** Creates an unopened store, always on the same backend. Each represents one process. */
   createStore(): RecordStore;
@@ -86,7 +106,11 @@ export interface RecordConformance {
   readonly watches?: boolean;
 }
 
-/** The test runner functions that the suite calls. Jest, Vitest and `node:test` are compatible. */
+/**
+ * The test runner functions that the suite calls. Jest, Vitest and `node:test` are compatible.
+ *
+ * @experimental It can change in any release.
+ */
 export interface ConformanceRunner {
   describe(name: string, body: () => void): unknown;
   test(name: string, body: () => Promise<void>, timeout: number): unknown;

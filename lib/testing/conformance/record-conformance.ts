@@ -12,6 +12,7 @@ const MONTH = 30 * 24 * HOUR;
  * Defines the tests that every idempotency record store must pass, inside `describe(name)`.
  *
  * @param runner the test runner's functions, if they are not global
+ * @experimental It can change in any release.
  */
 export function recordConformance(
   name: string,

@@ -32,6 +32,7 @@ const STORE_GROUPS = [
  * through the engine with several contending processes. Tests of features that `options` rules out are not defined.
  *
  * @param runner the test runner's functions, if they are not global
+ * @experimental It can change in any release.
  * @example
  * ```ts
  * storeConformance('my store', {
