@@ -1,13 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { runInContext } from 'node:vm';
 import { TestEnvironment } from 'jest-environment-node';
 
 // npm exports this setting of .npmrc. The package tests must resolve peer dependencies as a user's npm does.
 delete process.env.npm_config_legacy_peer_deps;
-
-/** The most used of the globals that no spec replaces. */
-const BUILT_INS =
-  'Array, Error, Function, JSON, Map, Math, Number, Object, Promise, Reflect, Set, String, Symbol, WeakMap';
 
 const usedStorages = new Set();
 
@@ -32,8 +27,6 @@ export default class Environment extends TestEnvironment {
     // Specs take a key by dropping its handle. The engine would report that whenever the garbage collector happens to
     // run. `leaked.process.ts` tests the report in a process that controls the collector.
     this.global.FinalizationRegistry = InertFinalizationRegistry;
-    // In a vm context, each read of a global calls into C++. A constant of the same name is read directly.
-    runInContext(`const { ${BUILT_INS} } = globalThis`, this.getVmContext());
   }
 
   async teardown() {
