@@ -139,7 +139,7 @@ export function runtimeRefOf(self: unknown, callSite: string): LockRuntimeRef {
 /** Makes Nest inject a module's {@link RuntimeRef} into the class. Repeated calls for the same slot have no effect. */
 export function injectRuntimeRef(
   target: object,
-  token: Type<RuntimeRef<unknown>> = LockRuntimeRef,
+  token: Type = LockRuntimeRef,
   { property, customProviders } = LOCK_RUNTIME,
 ): void {
   if (customProviders.prototypes.has(target)) return;
