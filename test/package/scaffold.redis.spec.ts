@@ -1,12 +1,13 @@
-// Follows the README's quick start in a project made by `nest new`. The tests are steps that build on one another.
+// Follows the quick start of each README in a project made by `nest new`. The tests are steps that build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { Redis } from 'ioredis';
+import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { run, TIMEOUT_MS, useSandbox } from './project.js';
+import { until } from '../support/time.js';
+import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 
@@ -18,20 +19,24 @@ const UNUSED_TOOLS = /^(@nestjs\/mau|@vitest\/coverage-v8|oxlint.*|prettier)$/;
 /** The defaults of Vitest are too short for a busy machine. */
 const VITEST_FLAGS = ['--', '--hookTimeout=120000', '--testTimeout=120000', '--no-color'];
 
-const readme = readFileSync('README.md', 'utf8');
-
-function fromReadme(pattern: RegExp): string {
-  const found = pattern.exec(readme)?.[1];
-  if (found === undefined) throw new Error(`README.md has nothing that matches ${pattern}.`);
-  return found;
+function quickStartOf(file: string) {
+  const readme = readFileSync(file, 'utf8');
+  const find = (pattern: RegExp): string => {
+    const found = pattern.exec(readme)?.[1];
+    if (found === undefined) throw new Error(`${file} has nothing that matches ${pattern}.`);
+    return found;
+  };
+  return {
+    packages: find(/^npm install (nestjs-distributed-lock .*)$/m).split(' '),
+    module: find(/^(\/\/ src\/app\.module\.ts\n[^]*?)^```/m),
+    main: find(/^\/\/ src\/main\.ts\n([^]*?)^```/m),
+    start: find(/`(REDIS_URL=.*? npm start)`/),
+    route: find(/`curl -X POST localhost:3001(.*?)`/),
+    testImports: find(/`(imports: \[LockModule\.forRoot\(testLocks.*?\])`/),
+  };
 }
 
-const quickStart = {
-  packages: fromReadme(/^npm install (nestjs-distributed-lock .*redis.*)$/m).split(' '),
-  module: fromReadme(/^```ts\n([^`]*LockModule\.forRoot\(\{ store: redisStore[^`]*class AppModule[^`]*)```/m),
-  method: fromReadme(/^( *@DistributedLock\('order:<orderId>'.*\n *async pay\([^]*?^ {2}\})/m),
-  testImports: fromReadme(/`(imports: \[LockModule\.forRoot\(testLocks.*?\])`/),
-};
+const quickStart = quickStartOf('README.md');
 
 const cleanups: (() => Promise<unknown>)[] = [];
 // Registered first, so that the instances stop before their folder is removed.
@@ -49,6 +54,9 @@ function edit(file: string, pattern: RegExp, replace: (match: string) => string,
   expect(source).toMatch(pattern);
   writeFileSync(path, imports + source.replace(pattern, replace));
 }
+
+let redisUrl: string;
+let scaffoldMain: string;
 
 beforeAll(async () => {
   await sandbox.install('generator', GENERATOR);
@@ -68,37 +76,44 @@ beforeAll(async () => {
 
   const redis = await RedisServer.start();
   cleanups.push(() => redis.stop());
-  edit(
-    'src/app.module.ts',
-    /^[^]*$/,
-    () =>
-      quickStart.module
-        .replace('redis://localhost:6379', redis.url)
-        .replace(/^\}\)$/m, '  controllers: [AppController],\n  providers: [AppService],\n})'),
-    "import { AppController } from './app.controller.js';\nimport { AppService } from './app.service.js';\n",
-  );
-  // The method reports to the test, which decides when it returns.
-  const body = 'if (process.env.BANK_URL) await fetch(`${process.env.BANK_URL}/${orderId}`);';
-  edit(
-    'src/app.service.ts',
-    /class AppService \{/,
-    (start) => `${start}\n${quickStart.method.replace(/\}$/, () => `${body}\n}`)}`,
-    "import { DistributedLock } from 'nestjs-distributed-lock';\n",
-  );
-  edit(
-    'src/app.controller.ts',
-    /@Get\(\)/,
-    (get) => `@Post(':id') pay(@Param('id') id: string) { return this.appService.pay(id); }\n${get}`,
-    "import { Param, Post } from '@nestjs/common';\n",
-  );
-  edit(
-    'src/main.ts',
-    /await app\.listen\(.*/,
-    () => "await app.listen(0, '127.0.0.1');\nconsole.log(`Listening on ${await app.getUrl()}.`);",
-  );
+  redisUrl = redis.url;
+  scaffoldMain = readFileSync(sandbox.path('shop/src/main.ts'), 'utf8');
+});
+
+it.each(['README.md', 'README.zh-CN.md'])('%s: two instances pay an order one after the other', async (file) => {
+  const { packages, module, main, start, route } = quickStartOf(file);
+  expect(packages).toEqual(quickStart.packages);
+  writeFileSync(sandbox.path('shop/src/app.module.ts'), module);
+  writeFileSync(sandbox.path('shop/src/main.ts'), scaffoldMain);
+  edit('src/main.ts', /await app\.listen\(/, (listen) => main + listen);
+  const instances = [await startInstance(start), await startInstance(start)] as const;
+  const pay = async ({ url }: Instance) => (await fetch(url + route, { method: 'POST' })).status;
+  const redis = new Redis(redisUrl);
+  cleanups.push(async () => redis.disconnect());
+  const exists = (key: string) => until(async () => (await redis.exists(key)) === 1);
+
+  const began = performance.now();
+  const payments = Promise.all(instances.map(pay));
+  await exists('{lock::order:7}:queue');
+  expect(await payments).toEqual([201, 201]);
+  // Each takes three seconds. A slow machine cannot fail a lower bound.
+  expect(performance.now() - began).toBeGreaterThan(5_900);
+
+  // With the shutdown hooks, a deploy lets the holder finish.
+  const last = pay(instances[0]);
+  await exists('{lock::order:7}');
+  await Promise.all(instances.map((instance) => instance.stop()));
+  expect(await last).toBe(201);
+  expect(await redis.exists('{lock::order:7}')).toBe(0);
 });
 
 it("fails the scaffold's unit test with an error that names the README's fix", async () => {
+  edit(
+    'src/app.service.ts',
+    /class AppService \{/,
+    (start) => `${start}\n@DistributedLock('order:<orderId>') async pay(orderId: string) { return orderId; }`,
+    "import { DistributedLock } from 'nestjs-distributed-lock';\n",
+  );
   await expect(inProject('npm', 'test', ...VITEST_FLAGS)).rejects.toThrow(quickStart.testImports);
 });
 
@@ -113,7 +128,14 @@ it("passes the scaffold's unit test with that fix", async () => {
 });
 
 it("passes the scaffold's e2e test, with a second test that starts another application", async () => {
-  const second = "it('pays', () => request(app.getHttpServer()).post('/7').expect(201));";
+  const second = `it('pays', () => request(app.getHttpServer()).post('${quickStart.route}').expect(201));`;
+  writeFileSync(sandbox.path('shop/.env'), `REDIS_URL=${redisUrl}\n`);
+  edit(
+    'src/app.module.ts',
+    /controllers: \[/,
+    (start) => `providers: [AppService], ${start}AppController, `,
+    "import { AppController } from './app.controller.js';\nimport { AppService } from './app.service.js';\n",
+  );
   edit('test/app.e2e-spec.ts', /afterEach\(/, (hook) => `${second}\n${hook}`);
   expect(await inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS)).toContain('2 passed');
 });
@@ -129,47 +151,36 @@ it('names the required version when a store needs one of the old clients', async
   expect(output).toContain('mysql2 3 or later');
 });
 
-it('runs one payment per order across two instances', async () => {
-  const charged: string[] = [];
-  const bank = createServer((request, response) => {
-    if (charged.push(request.url!) > 1) response.end();
-  }).listen(0, '127.0.0.1');
-  await once(bank, 'listening');
-  cleanups.push(async () => bank.close().closeAllConnections());
-  const bankUrl = `http://127.0.0.1:${(bank.address() as AddressInfo).port}`;
-  await inProject('npm', 'run', 'build');
-  const [first, second] = await Promise.all([startInstance(bankUrl), startInstance(bankUrl)]);
-  const pay = async (instance: string, id: number) => (await fetch(`${instance}/${id}`, { method: 'POST' })).status;
+interface Instance {
+  readonly url: string;
+  /** Sends SIGTERM, and waits until the application has exited. */
+  stop(): Promise<unknown>;
+}
 
-  const reachedBank = once(bank, 'request') as Promise<[unknown, ServerResponse]>;
-  const holder = pay(first, 1);
-  const [, pending] = await reachedBank;
-  // 503 if the machine stalls just as the wait ends. In both cases the method must not run.
-  expect([423, 503]).toContain(await pay(second, 1));
-  expect(await pay(second, 2)).toBe(201);
-  pending.end();
-  expect(await holder).toBe(201);
-  expect(await pay(second, 1)).toBe(201);
-  expect(charged).toEqual(['/1', '/2', '/1']);
-});
-
-/** Starts the built application, and returns its URL once it listens. */
-function startInstance(bankUrl: string): Promise<string> {
-  const child = spawn(process.execPath, ['dist/main'], { cwd: sandbox.path('shop'), env: { BANK_URL: bankUrl } });
-  const closed = once(child, 'close');
-  cleanups.push(() => {
-    child.kill('SIGKILL');
+/** Runs the README's start command on a free port, and waits until the application listens. */
+async function startInstance(command: string): Promise<Instance> {
+  const port = await freePort();
+  const child = spawn(command.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`), {
+    cwd: sandbox.path('shop'),
+    env: USER_ENVIRONMENT,
+    shell: true,
+    // In a process group of its own, so that a signal reaches the application behind npm and the Nest CLI.
+    detached: true,
+  });
+  let log = '';
+  let isClosed = false;
+  for (const output of [child.stdout, child.stderr]) output.on('data', (data: Buffer) => (log += data.toString()));
+  const closed = once(child, 'close').then(() => (isClosed = true));
+  const end = (signal: NodeJS.Signals): Promise<unknown> => {
+    if (!isClosed) process.kill(-child.pid!, signal);
     return closed;
-  });
-  return new Promise((resolve, reject) => {
-    let log = '';
-    const append = (data: Buffer) => {
-      log += data.toString();
-      const url = /Listening on (http:\S+:\d+)\./.exec(log)?.[1];
-      if (url) resolve(url);
-    };
-    child.stdout.on('data', append);
-    child.stderr.on('data', append);
-    closed.then(() => reject(new Error(`The instance exited:\n${log}`)), reject);
-  });
+  };
+  cleanups.push(() => end('SIGKILL'));
+
+  const url = `http://localhost:${port}`;
+  await until(async () => {
+    if (isClosed) throw new Error(`The instance exited:\n${log}`);
+    return fetch(url).then(Boolean, () => false);
+  }, TIMEOUT_MS);
+  return { url, stop: () => end('SIGTERM') };
 }

@@ -3,7 +3,7 @@
 import type { EntityManager } from '@mikro-orm/postgresql';
 import type { TransactionHost } from '@nestjs-cls/transactional';
 import type { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
-import type { DynamicModule, MessageEvent } from '@nestjs/common';
+import type { MessageEvent } from '@nestjs/common';
 import type { Locks } from '@nestjs/locks';
 import type { LockService } from 'nestjs-distributed-lock';
 import type { Observable } from 'rxjs';
@@ -96,9 +96,6 @@ export declare class TransactionInterceptor {}
 
 export declare class OrderService {
   pay(orderId: string): Promise<void>;
-}
-export declare class TypeOrmModule {
-  static forRoot(options: object): DynamicModule;
 }
 export declare class Shop {
   charge(orderId: string): Promise<void>;

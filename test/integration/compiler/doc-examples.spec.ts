@@ -11,11 +11,13 @@ const DECLARATIONS = [
 ];
 const PRELUDE = 'test/support/example-prelude.ts';
 
+const GIVEN_IN_README = `declare const dataSource: DataSource; declare const id: number;
+  declare const app: import('@nestjs/common').INestApplication;`;
+
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
 const GIVEN: Readonly<Record<string, string>> = {
-  'README.md': 'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
-  'README.zh-CN.md':
-    'declare const dataSource: DataSource; declare const id: number; declare const typeOrmOptions: object;',
+  'README.md': GIVEN_IN_README,
+  'README.zh-CN.md': GIVEN_IN_README,
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
   'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }

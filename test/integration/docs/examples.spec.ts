@@ -48,6 +48,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/zh/production.md': 'the same',
   'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
+  '// src/': 'test/package/scaffold.redis.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/integration/docs/jobs.spec.ts',
@@ -144,7 +145,6 @@ function declared(locks: LockService): Record<string, unknown> {
       url: redisUrl,
       connection: postgresUrl,
     },
-    ...{ TypeOrmModule: { forRoot: () => ({ module: class {} }) }, typeOrmOptions: {} },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
   };
 }
