@@ -14,10 +14,10 @@ export const ends: (() => unknown)[] = [];
 let count = 0;
 export let prefix: string;
 export const key = 'a key';
-/** For tests that wait for a keep-alive or an expiry. It outlasts a stall of one second. */
-export const SHORT_TTL = 3_000;
+/** For tests that wait for a keep-alive or an expiry. It outlasts a stall of two seconds. */
+export const SHORT_TTL = 4_000;
 /** For tests that wait for a request to time out. */
-export const SHORT_TIMEOUT = { commandTimeout: '2s' } as const;
+export const SHORT_TIMEOUT = { commandTimeout: '3s' } as const;
 
 beforeEach(() => {
   prefix = `test/${process.pid}-${(count += 1)}`;

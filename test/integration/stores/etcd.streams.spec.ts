@@ -100,7 +100,8 @@ it('keeps locks through a gRPC proxy', async () => {
   ends.push(() => proxy.kill());
   const store = await open({ hosts: `http://127.0.0.1:${port}`, connectTimeout: '10s' });
   const lost: unknown[] = [];
-  const hold = await take(store, key, { ttl: 3_000 });
+  // A new proxy sometimes drops its first reply, and replies a third of the ttl later. A stall must fit in as well.
+  const hold = await take(store, key, { ttl: 9_000 });
   hold.onLost = (cause) => lost.push(cause);
   const target = hold.validUntil + 5_000;
   await until(() => hold.validUntil > target || lost.length > 0, 30_000);

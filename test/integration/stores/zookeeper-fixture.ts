@@ -33,8 +33,8 @@ afterEach(async () => {
 });
 
 export const SESSION = 12 * TICK_TIME;
-/** For tests that wait for an expiry or a timeout. Both outlast a stall of one second. */
-export const SHORT = { sessionTimeout: 6 * TICK_TIME, commandTimeout: 2_000 };
+/** For tests that wait for an expiry or a timeout. Both outlast a stall of two seconds. */
+export const SHORT = { sessionTimeout: 8 * TICK_TIME, commandTimeout: 3_000 };
 let roots = 0;
 export const newRoot = (): string => `/test-${process.pid}-${(roots += 1)}`;
 let keys = 0;
