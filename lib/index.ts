@@ -27,6 +27,7 @@ export type { ResumeOptions } from './core/runtime/lock-runtime.js';
 // Jobs and leaders
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorator.js';
 export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/jobs/job.js';
+export type { CronJobLike } from './core/jobs/cron-internals.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,

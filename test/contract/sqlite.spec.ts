@@ -1,8 +1,7 @@
 import { afterAll } from '@jest/globals';
 import Database from 'better-sqlite3';
 import type { LockStore } from '../../lib/core/contract/index.js';
-import type { SqliteDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
-import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
+import { sqliteStore, type SqliteDriver } from '../../lib/stores/sql/sqlite/index.js';
 import { storeConformance } from '../../lib/testing/index.js';
 import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 

@@ -6,17 +6,16 @@ import type { NodePgDatabase, NodePgTransaction } from 'drizzle-orm/node-postgre
 import type { Knex } from 'knex';
 import type { Kysely, Transaction as KyselyTransaction } from 'kysely';
 import type { PoolConnection } from 'mysql2/promise';
-import type { PostgresStoreOptions } from 'nestjs-distributed-lock/postgres';
+import type { PoolOwner, PostgresStoreOptions } from 'nestjs-distributed-lock/postgres';
 import type { SqlClient } from 'nestjs-distributed-lock/transaction';
 import type { PoolClient, PoolConfig } from 'pg';
 import type { Sequelize, Transaction } from 'sequelize';
 import type { DataSource, EntityManager as Manager, QueryRunner } from 'typeorm';
 
 type Accepts<Parameter, Arguments extends readonly Parameter[]> = Arguments;
-type PoolOption = PostgresStoreOptions['pool'];
 type None = Record<string, never>;
 
-export type Owners = Accepts<PoolOption, [DataSource, NodePgDatabase, Knex, MikroORM, EntityManager, Sequelize]>;
+export type Owners = Accepts<PoolOwner, [DataSource, NodePgDatabase, Knex, MikroORM, EntityManager, Sequelize]>;
 
 export type Clients = Accepts<
   SqlClient,
@@ -37,6 +36,6 @@ export type Clients = Accepts<
 >;
 
 // @ts-expect-error Kysely does not reveal its settings.
-export type NotAnOwner = Accepts<PoolOption, [Kysely<unknown>]>;
+export type NotAnOwner = Accepts<PoolOwner, [Kysely<unknown>]>;
 
 export type Connections = Accepts<PostgresStoreOptions['connection'], [PoolConfig]>;

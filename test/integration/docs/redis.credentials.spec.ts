@@ -1,8 +1,12 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import type { RedisClient, RedisGroup } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
+import {
+  redisStore,
+  type RedisClient,
+  type RedisGroup,
+  type RedisStoreOptions,
+} from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { createClient, createCluster } from '../../support/stores/redis/node-redis.js';

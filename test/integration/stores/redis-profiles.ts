@@ -1,8 +1,7 @@
 import { afterAll, afterEach, describe } from '@jest/globals';
 import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import type { RedisClient } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { recordConformance, storeConformance, type ConformanceHooks } from '../../../lib/testing/index.js';
 import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
 import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';

@@ -2,8 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { EXCLUSIVE, SHARED, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { fencedKey } from '../../../lib/fencing/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import type { RedisClient } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { findRedis6 } from '../../../tools/servers/binaries.mjs';
 import { documentedAcl, ServerlessRedis } from '../../support/stores/redis/hosted-redis.js';

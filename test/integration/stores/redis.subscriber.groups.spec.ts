@@ -1,6 +1,5 @@
 import { describe, it } from '@jest/globals';
-import type { RedisClient } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';

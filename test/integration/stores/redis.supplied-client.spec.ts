@@ -2,8 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import type { RedisClient } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { createClient } from '../../support/stores/redis/node-redis.js';
 import {

@@ -4,8 +4,11 @@ import { Redlock as SesameRedlock } from '@sesamecare-oss/redlock';
 import { Cluster, Redis, type RedisOptions } from 'ioredis';
 import { createRequire } from 'node:module';
 import { LockModule, LockService } from '../../../lib/index.js';
-import type { RedlockInstance } from '../../../lib/stores/redis/redlock/redlock-internals.js';
-import { redlockStore, type RedlockStoreOptions } from '../../../lib/stores/redis/redlock/index.js';
+import {
+  redlockStore,
+  type RedlockInstance,
+  type RedlockStoreOptions,
+} from '../../../lib/stores/redis/redlock/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RedisSentinel } from '../../../tools/servers/redis/redis-sentinel.js';

@@ -1,4 +1,4 @@
-import type { RedisClient } from '../../../lib/stores/redis/client/redis-client.js';
+import type { RedisClient } from '../../../lib/stores/redis/store/index.js';
 
 export type OpenOwner = (url: string, sql?: string) => Promise<{ readonly pool: unknown; close(): Promise<unknown> }>;
 type Owners = Readonly<Record<string, OpenOwner>>;

@@ -4,8 +4,7 @@ import { createCluster, createSentinel } from 'redis';
 import { driverOf } from '../../../lib/stores/redis/client/driver-factory.js';
 import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import type { RedisDriver } from '../../../lib/stores/redis/client/redis-driver.js';
-import type { RedisGroup } from '../../../lib/stores/redis/client/redis-client.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { redisStore, type RedisGroup } from '../../../lib/stores/redis/store/index.js';
 import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
 
 const node = { host: 'localhost', port: 1 };

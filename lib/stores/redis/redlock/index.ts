@@ -2,6 +2,8 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { readRedlockOptions, type RedlockStoreOptions } from './redlock-options.js';
 import { RedlockStore } from './redlock-store.js';
 
+export type { IoredisClient, NodeRedisClient, RedisClient } from '../client/redis-client.js';
+export type { RedlockInstance } from './redlock-internals.js';
 export type { RedlockStoreOptions } from './redlock-options.js';
 
 /**

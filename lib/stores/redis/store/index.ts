@@ -2,6 +2,14 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { readRedisOptions, type RedisStoreOptions } from './redis-options.js';
 import { RedisStore } from './redis-store.js';
 
+export type {
+  IoredisClient,
+  IoredisCluster,
+  NodeRedisClient,
+  NodeRedisGroup,
+  RedisClient,
+  RedisGroup,
+} from '../client/redis-client.js';
 export type { RedisStoreOptions } from './redis-options.js';
 export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
 

@@ -2,7 +2,7 @@ import { Redis as Ioredis6 } from 'ioredis';
 import { Redis as Ioredis5 } from 'ioredis5';
 import { Redis as Iovalkey } from 'iovalkey';
 import { createClient as createClient5 } from 'redis5';
-import type { RedisClient } from '../../../../lib/stores/redis/client/redis-client.js';
+import type { RedisClient } from '../../../../lib/stores/redis/store/index.js';
 import { createClient as createClient6 } from './node-redis.js';
 
 export interface ClientSettings {

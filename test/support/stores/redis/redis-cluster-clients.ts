@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster as IoredisCluster6, type ClusterOptions } from 'ioredis';
 import { Cluster as IoredisCluster5 } from 'ioredis5';
 import { createCluster as createCluster5 } from 'redis5';
-import type { RedisClient } from '../../../../lib/stores/redis/client/redis-client.js';
+import type { RedisClient } from '../../../../lib/stores/redis/store/index.js';
 import { createCluster as createCluster6 } from './node-redis.js';
 import type { Address } from '../../../../tools/servers/redis/redis-cluster.js';
 

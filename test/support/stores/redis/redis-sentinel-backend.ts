@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis as Ioredis6 } from 'ioredis';
 import { Redis as Ioredis5 } from 'ioredis5';
-import type { RedisClient } from '../../../../lib/stores/redis/client/redis-client.js';
+import type { RedisClient } from '../../../../lib/stores/redis/store/index.js';
 import type { ConformanceHooks } from '../../../../lib/testing/index.js';
 import { proxyFaults } from '../proxy-faults.js';
 import { createSentinel } from './node-redis.js';
