@@ -111,4 +111,6 @@ export class Orders {
   async policy(): Promise<void> {}
 }
 
-applyDecorators(Idempotent('composed'));
+applyDecorators(Idempotent('composed'), DistributedLock('composed'));
+applyDecorators(DistributedLock((order: Order) => `order:${order.id}`, { onContended: 'skip' }));
+export const OrderLock = (): MethodDecorator => DistributedLock('order:<id>');

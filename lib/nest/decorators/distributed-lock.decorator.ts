@@ -70,28 +70,34 @@ type StartingWith<A extends readonly unknown[]> = readonly [...A, ...unknown[]];
 type Skippable<M extends (...args: never[]) => unknown> =
   ReturnType<M> extends PromiseLike<infer R>
     ? undefined extends R
-      ? unknown
+      ? undefined
       : // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- matches Promise<void>
         void extends R
-        ? unknown
-        : "with onContended: 'skip' a call may return undefined: declare Promise<… | undefined>"
-    : unknown;
+        ? undefined
+        : { error: "with onContended: 'skip' a call may return undefined: declare Promise<… | undefined>" }
+    : undefined;
+
+/**
+ * An overload that returns an `error` for an unsuitable method, which the compiler refuses as the result of a
+ * decorator. Unlike a constraint, it leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
+ */
+type ChecksMethod<A extends readonly unknown[], C> = <M extends (...args: never[]) => unknown>(
+  target: object,
+  method: string | symbol,
+  descriptor: TypedPropertyDescriptor<M>,
+) => [ReturnType<M>] extends [Lockable]
+  ? [Parameters<M>] extends [StartingWith<A>]
+    ? [C] extends ['skip']
+      ? Skippable<M>
+      : undefined
+    : { error: 'a function in the decorator takes other parameters than the method' }
+  : { error: 'a locked method is asynchronous: declare it async, and await its calls' };
 
 /**
  * The decorator that {@link DistributedLock} returns. It type-checks the method's parameters against the key function,
- * and its return type against `onContended`.
+ * and its return type against `onContended`. Within `applyDecorators()`, these checks do not apply.
  */
-export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = <
-  M extends (...args: never[]) => unknown,
->(
-  target: object,
-  method: string | symbol,
-  descriptor: TypedPropertyDescriptor<M> &
-    ([ReturnType<M>] extends [Lockable]
-      ? unknown
-      : 'a locked method is asynchronous: declare it async, and await its calls') &
-    (Parameters<M> extends StartingWith<A> ? ([C] extends ['skip'] ? Skippable<M> : unknown) : never),
-) => void;
+export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = ChecksMethod<A, C> & MethodDecorator;
 
 const RULES = {
   ...lockRulesExcept('signal'),
@@ -136,7 +142,7 @@ export function DistributedLock<A extends readonly unknown[], C extends 'throw' 
   options: DistributedLockOptions<A, C> = {},
 ): LockedMethodDecorator<A, C> {
   refuseBareUse("@DistributedLock('order:<orderId>')", key);
-  return lockedBy(key as KeySource, options) as unknown as LockedMethodDecorator<A, C>;
+  return lockedBy(key as KeySource, options) as LockedMethodDecorator<A, C>;
 }
 
 function lockedBy(key: KeySource, options: object) {
