@@ -745,7 +745,11 @@ describe('the keys of jobs', () => {
       async run(): Promise<void> {}
     }
     expect(await start(Left, Right)).toHaveProperty('get');
-    expect(await start(Left, Rival)).toMatch(/both use the key "shared".*its own key.*@DistributedLock\('shared'/);
+    expect(await start(Left, Rival)).toMatch(/both use the key "shared".*its own key.*common lock.*@DistributedLock/);
+  });
+
+  it('a job whose lock has another key than its claim is referred to a common lock', () => {
+    expect(() => jobWith(OnOneInstance('import'), WithoutOverlapping('ledger'))).toThrow(/one key.*@DistributedLock/);
   });
 
   /** Returns a module that is registered for two regions, and provides one class with the decorators. */

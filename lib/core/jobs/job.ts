@@ -123,6 +123,11 @@ function checkJobKey(value: unknown, name: string, callSite: string): string {
   );
 }
 
+/** The advice for jobs with `@OnOneInstance()` that were given a shared key in order to exclude each other. */
+export const COMMON_LOCK_ADVICE =
+  'To keep two jobs from running at the same time, remove the shared key from their job decorators, ' +
+  "and add a common lock below those, such as @DistributedLock('ledger', { wait: '30m' })";
+
 /** One decorated method. Both decorators of a method describe the same job, whatever is between them. */
 export class Job {
   onOneInstance: JobSettings['onOneInstance'];
@@ -179,12 +184,13 @@ export class Job {
       kind === 'onOneInstance'
         ? (this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options))
         : (this.withoutOverlapping = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options));
-    const agreed = (name: string, here: string | undefined, there: string | undefined): string | undefined => {
+    const agreed = (name: string, here: string | undefined, there: string | undefined, advice: string) => {
       if (here === undefined || there === undefined || here === there) return here ?? there;
-      throw optionError(callSite, `its ${name} is "${here}", but the other decorator of the method says "${there}"`);
+      const problem = `its ${name} is "${here}", but the other decorator of the method says "${there}"`;
+      throw optionError(callSite, `${problem}. ${advice}`);
     };
-    this.givenKey = agreed('key', key, this.givenKey);
+    this.givenKey = agreed('key', key, this.givenKey, `A job has one key. ${COMMON_LOCK_ADVICE}`);
     if (key !== undefined) this.key = new NameTemplate(key, callSite);
-    this.store = agreed('store', store, this.store);
+    this.store = agreed('store', store, this.store, 'A job has one store');
   }
 }

@@ -1,7 +1,7 @@
 import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
-import type { Job } from '../../core/jobs/job.js';
+import { COMMON_LOCK_ADVICE, type Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
@@ -137,10 +137,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       const rival = this.elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
       if (rival === undefined) continue;
       // With separate keys alone, jobs that were meant to exclude each other would overlap.
-      const exclusion =
-        other !== undefined && haveGivenKeys(one, other)
-          ? ` If they must not run at the same time, also add @DistributedLock('${key}', { wait: '30m' }) to both, as their last decorator.`
-          : '';
+      const exclusion = other !== undefined && haveGivenKeys(one, other) ? ` ${COMMON_LOCK_ADVICE}.` : '';
       throw new LockOptionsError(
         `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ` +
           `Give each its own key, as in @OnOneInstance('nightly-export').${exclusion}`,
