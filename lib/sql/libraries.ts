@@ -162,6 +162,7 @@ interface Pg {
 
 function pg(db: unknown): Client | undefined {
   if (!has<Pg>(db, 'query', 'connect')) return undefined;
+  // Anything else with these two methods counts as a pool, even a mock of a QueryRunner.
   const isClient = 'connectionParameters' in db;
   const run = ({ sql, values, plain }: Statement) => db.query({ ...(plain && PG_PLAIN), text: sql, values });
   return {
@@ -173,7 +174,7 @@ function pg(db: unknown): Client | undefined {
     transaction: () =>
       isClient
         ? { connection: db, origin: db, isKnownOpen: false }
-        : notATransaction('a client from pool.connect() after its BEGIN'),
+        : notATransaction(`a client from pool.connect() after its BEGIN. ${MOCK_ADVICE}`),
   };
 }
 

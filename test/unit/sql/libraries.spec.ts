@@ -103,6 +103,11 @@ describe('a mocked client', () => {
     await expect(onceInTransaction(db, 'k', () => undefined)).rejects.toThrow(advice);
     expect(() => fencedRow(db, 1n, { table: 'account', where: { id: 1 } })).toThrow(advice);
   });
+
+  it('is referred to the testing guide if it looks like a pool', async () => {
+    const queryRunner = { connect: jest.fn(), startTransaction: jest.fn(), query: jest.fn() };
+    expect(await refusal(queryRunner)).toContain('docs/guides/testing.md');
+  });
 });
 
 describe('an object that lacks a private member', () => {
