@@ -28,7 +28,7 @@ function quickStartOf(file: string) {
   };
   return {
     packages: find(/^npm install (nestjs-distributed-lock .*)$/m).split(' '),
-    module: find(/^(\/\/ src\/app\.module\.ts\n[^]*?)^```/m),
+    module: find(/^\/\/ src\/app\.module\.ts.*\n([^]*?)^```/m),
     main: find(/^\/\/ src\/main\.ts\n([^]*?)^```/m),
     start: find(/`(REDIS_URL=.*? npm start)`/),
     route: find(/`curl -X POST localhost:3001(.*?)`/),
@@ -55,8 +55,18 @@ function edit(file: string, pattern: RegExp, replace: (match: string) => string,
   writeFileSync(path, imports + source.replace(pattern, replace));
 }
 
+/** Adds the declarations, imports and controllers of an example to the scaffold's module. */
+function addToAppModule(example: string): void {
+  const [, declarations, imports, controllers] =
+    /^([^]*)@Module\(\{\s*imports: \[([^]*)\],\s*controllers: \[(.*)\]/.exec(example)!;
+  edit('src/app.module.ts', /import \{ Module \} from .*\n/, () => '');
+  edit('src/app.module.ts', /@Module\(\{\s*imports: \[/, (start) => declarations + start + imports);
+  edit('src/app.module.ts', /controllers: \[/, (start) => `${start}${controllers}, `);
+}
+
 let redisUrl: string;
-let scaffoldMain: string;
+/** The sources of the scaffold that the quick start changes, by file. */
+const scaffold = new Map<string, string>();
 
 beforeAll(async () => {
   await sandbox.install('generator', GENERATOR);
@@ -77,14 +87,15 @@ beforeAll(async () => {
   const redis = await RedisServer.start();
   cleanups.push(() => redis.stop());
   redisUrl = redis.url;
-  scaffoldMain = readFileSync(sandbox.path('shop/src/main.ts'), 'utf8');
+  for (const file of ['src/app.module.ts', 'src/main.ts'])
+    scaffold.set(file, readFileSync(sandbox.path('shop', file), 'utf8'));
 });
 
 it.each(['README.md', 'README.zh-CN.md'])('%s: two instances pay an order one after the other', async (file) => {
   const { packages, module, main, start, route } = quickStartOf(file);
   expect(packages).toEqual(quickStart.packages);
-  writeFileSync(sandbox.path('shop/src/app.module.ts'), module);
-  writeFileSync(sandbox.path('shop/src/main.ts'), scaffoldMain);
+  for (const [path, source] of scaffold) writeFileSync(sandbox.path('shop', path), source);
+  addToAppModule(module);
   edit('src/main.ts', /await app\.listen\(/, (listen) => main + listen);
   const instances = [await startInstance(start), await startInstance(start)] as const;
   const pay = async ({ url }: Instance) => (await fetch(url + route, { method: 'POST' })).status;
@@ -130,12 +141,6 @@ it("passes the scaffold's unit test with that fix", async () => {
 it("passes the scaffold's e2e test, with a second test that starts another application", async () => {
   const second = `it('pays', () => request(app.getHttpServer()).post('${quickStart.route}').expect(201));`;
   writeFileSync(sandbox.path('shop/.env'), `REDIS_URL=${redisUrl}\n`);
-  edit(
-    'src/app.module.ts',
-    /controllers: \[/,
-    (start) => `providers: [AppService], ${start}AppController, `,
-    "import { AppController } from './app.controller.js';\nimport { AppService } from './app.service.js';\n",
-  );
   edit('test/app.e2e-spec.ts', /afterEach\(/, (hook) => `${second}\n${hook}`);
   expect(await inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS)).toContain('2 passed');
 });

@@ -75,7 +75,9 @@ it.each([
 ])('%s and %s have the same examples, but for their comments', (english, chinese) => {
   const examplesOf = (file: string) =>
     blocksOf({ file, text: readFileSync(file, 'utf8') }).map(({ code }) =>
-      code.replaceAll(/ *\/\/ (?!src\/).*$/gm, '').replaceAll(/'[^'\n]*\p{Script=Han}[^'\n]*'|'Sold out'/gu, "'…'"),
+      code
+        .replaceAll(/ *\/\/ (?!src\/).*$|(?<=^\/\/ src\/\S+): .*$/gm, '')
+        .replaceAll(/'[^'\n]*\p{Script=Han}[^'\n]*'|'Sold out'/gu, "'…'"),
     );
   expect(examplesOf(chinese)).toEqual(examplesOf(english));
 });
