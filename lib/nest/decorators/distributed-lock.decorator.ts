@@ -61,7 +61,7 @@ export interface DistributedLockOptions<
 /**
  * The return types that a locked method may have. Locking is asynchronous, so it cannot return a value synchronously.
  */
-export type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown>;
+type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown>;
 
 /** An argument list that starts with `A`. */
 type StartingWith<A extends readonly unknown[]> = readonly [...A, ...unknown[]];
