@@ -1,4 +1,4 @@
-// Follows the quick start of each README in a project made by `nest new`. The tests are steps that build on one another.
+// Follows the quick start of each README in a project made by `nest new`. The tests build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -28,7 +28,7 @@ import { until } from '../../support/time.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';
 
 const MONTH = 30 * 24 * 3_600_000;
-const TTL = 2_000;
+const TTL = 3_000;
 
 const tokenOf = (result: NestjsLockResult): number => (result.acquired ? result.fencingToken : NaN);
 

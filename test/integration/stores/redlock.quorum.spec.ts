@@ -79,7 +79,7 @@ describe.each([
     const hold = await engine.acquire('held', { ttl: 20_000 });
     const gone = backend.nodes.slice(0, minority + 1);
     await each(gone, fault.begin);
-    for (const wait of [0, 2_000]) {
+    for (const wait of [0, NODE_TIMEOUT + 500]) {
       const start = performance.now();
       const { error } = await outcomeOf(engine.acquire('other', { wait }));
       expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', detail: expect.stringContaining('no quorum') });

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 
-// How long any one thing may take that a set does by itself.
-const PATIENCE = 30_000;
+// The timeout for a failover, in ms. After a stall of two seconds, a sentinel starts none for 30 s (TILT mode).
+const PATIENCE = 50_000;
 // ms for one command. Longer than the machine may let this process or the server stand still.
 const COMMAND_TIMEOUT = 10_000;
 

@@ -6,8 +6,8 @@ import { until } from '../../time.js';
 import { take } from '../requests.js';
 import { RedlockBackend, type RedlockTestNode } from './redlock-backend.js';
 
-/** In ms: survives a stall of one second. */
-export const NODE_TIMEOUT = 1_500;
+/** In ms: survives a stall of two seconds. */
+export const NODE_TIMEOUT = 2_500;
 
 /** What a spec over independent servers works with, and what it has to clean up. */
 export class RedlockFixture {
