@@ -1,7 +1,5 @@
 // Follows sample-app/README.md in a copy of the repository, so that nothing is rebuilt while other specs read it.
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
-import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
@@ -9,6 +7,7 @@ import { hasServer } from '../../tools/servers/binaries.mjs';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { blocksOf } from '../support/documentation.js';
 import { until } from '../support/time.js';
+import { ProcessGroup } from './process-group.js';
 import { outputPattern, run, TIMEOUT_MS } from './project.js';
 
 const README = 'sample-app/README.md';
@@ -30,30 +29,20 @@ const examples = blocks('console')
   });
 
 let clone: string;
-const running = new Set<Instance>();
+const started: Instance[] = [];
 
-/** A start command of the README, on a free port, and in a process group of its own, as in a terminal. */
-class Instance {
-  log = '';
-  /** Resolves when npm and every process that inherited its output have exited. */
-  readonly closed: Promise<unknown>;
-  readonly npm: ChildProcessWithoutNullStreams;
-
+/** A start command of the README, on a free port. The leader of its group is npm. */
+class Instance extends ProcessGroup {
   constructor(command: string) {
     const { PATH, HOME } = process.env;
-    const args = command.replace('PORT=3001', 'PORT=0').split(' ');
-    this.npm = spawn('env', args, { cwd: clone, env: { PATH, HOME, PORT: '0' }, detached: true });
-    for (const stream of [this.npm.stdout, this.npm.stderr]) {
-      stream.on('data', (data: Buffer) => (this.log += data.toString()));
-    }
-    running.add(this);
-    this.closed = once(this.npm, 'close').then(() => running.delete(this));
+    super('env', command.replace('PORT=3001', 'PORT=0').split(' '), { cwd: clone, env: { PATH, HOME, PORT: '0' } });
+    started.push(this);
   }
 
   static async start(command: string): Promise<Instance> {
     const instance = new Instance(command);
-    await until(() => instance.host !== '' || !running.has(instance), TIMEOUT_MS);
-    if (!running.has(instance)) throw new Error(`${command} exited:\n${instance.log}`);
+    await until(() => instance.host !== '' || instance.isClosed, TIMEOUT_MS);
+    if (instance.isClosed) throw new Error(`${command} exited:\n${instance.log}`);
     return instance;
   }
 
@@ -65,14 +54,7 @@ class Instance {
     const local = command.replace('localhost:3000', this.host).replace('curl', "curl --noproxy '*'");
     return (await run('sh', ['-c', local])).trim();
   }
-
-  signalGroup(signal: NodeJS.Signals): Promise<unknown> {
-    process.kill(-this.npm.pid!, signal);
-    return this.closed;
-  }
 }
-
-const killAll = () => Promise.all([...running].map((instance) => instance.signalGroup('SIGKILL')));
 
 /** Sends the README's two payments at once. Only a request that has waited for the other finds the order paid. */
 async function expectOneToWait(instances: readonly [Instance, Instance], orderId: string): Promise<void> {
@@ -94,7 +76,7 @@ beforeAll(() => {
   cpSync('dist', join(clone, 'dist'), { recursive: true });
 });
 afterAll(async () => {
-  await killAll();
+  await Promise.all(started.map((instance) => instance.stop('SIGKILL')));
   rmSync(clone, { recursive: true, force: true });
 });
 
@@ -139,8 +121,8 @@ describe('on SQLite', () => {
   });
 
   it('leaves no process behind after Ctrl-C, or after SIGTERM to npm alone', async () => {
-    second.npm.kill('SIGTERM');
-    await Promise.all([first.signalGroup('SIGINT'), second.closed]);
+    second.leader.kill('SIGTERM');
+    await Promise.all([first.stop('SIGINT'), second.closed]);
     expect(first.log + second.log).not.toMatch(/error/i);
   });
 });
@@ -154,7 +136,7 @@ describe('on Redis', () => {
       try {
         const instance = await Instance.start(startOn(redis.url));
         await expectOneToWait([instance, instance], '44');
-        await instance.signalGroup('SIGINT');
+        await instance.stop('SIGINT');
       } finally {
         await redis.stop();
       }
@@ -164,7 +146,7 @@ describe('on Redis', () => {
   it('exits with the cause if the server is not running', async () => {
     const instance = new Instance(startOn('redis://127.0.0.1:1'));
     await instance.closed;
-    expect(instance.npm.exitCode).toBe(1);
+    expect(instance.leader.exitCode).toBe(1);
     expect(instance.log).toContain('ECONNREFUSED 127.0.0.1:1');
   });
 });

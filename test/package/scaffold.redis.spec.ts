@@ -1,12 +1,11 @@
 // Follows the quick start of each README in a project made by `nest new`. The tests build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
+import { ProcessGroup } from './process-group.js';
 import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
@@ -113,7 +112,7 @@ it.each(['README.md', 'README.zh-CN.md'])('%s: two instances pay an order one af
   // With the shutdown hooks, a deploy lets the holder finish.
   const last = pay(instances[0]);
   await exists('{lock::order:7}');
-  await Promise.all(instances.map((instance) => instance.stop()));
+  await Promise.all(instances.map(({ group }) => group.stop('SIGTERM')));
   expect(await last).toBe(201);
   expect(await redis.exists('{lock::order:7}')).toBe(0);
 });
@@ -158,34 +157,20 @@ it('names the required version when a store needs one of the old clients', async
 
 interface Instance {
   readonly url: string;
-  /** Sends SIGTERM, and waits until the application has exited. */
-  stop(): Promise<unknown>;
+  readonly group: ProcessGroup;
 }
 
 /** Runs the README's start command on a free port, and waits until the application listens. */
 async function startInstance(command: string): Promise<Instance> {
   const port = await freePort();
-  const child = spawn(command.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`), {
-    cwd: sandbox.path('shop'),
-    env: USER_ENVIRONMENT,
-    shell: true,
-    // In a process group of its own, so that a signal reaches the application behind npm and the Nest CLI.
-    detached: true,
-  });
-  let log = '';
-  let isClosed = false;
-  for (const output of [child.stdout, child.stderr]) output.on('data', (data: Buffer) => (log += data.toString()));
-  const closed = once(child, 'close').then(() => (isClosed = true));
-  const end = (signal: NodeJS.Signals): Promise<unknown> => {
-    if (!isClosed) process.kill(-child.pid!, signal);
-    return closed;
-  };
-  cleanups.push(() => end('SIGKILL'));
+  const local = command.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`);
+  const group = new ProcessGroup('sh', ['-c', local], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT });
+  cleanups.push(() => group.stop('SIGKILL'));
 
   const url = `http://localhost:${port}`;
   await until(async () => {
-    if (isClosed) throw new Error(`The instance exited:\n${log}`);
+    if (group.isClosed) throw new Error(`The instance exited:\n${group.log}`);
     return fetch(url).then(Boolean, () => false);
   }, TIMEOUT_MS);
-  return { url, stop: () => end('SIGTERM') };
+  return { url, group };
 }

@@ -1,8 +1,6 @@
 // Follows docs/tutorial.md block by block. Only the package's name, the ports and the servers' URLs are replaced.
 // The tests are steps that build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { stripVTControlCharacters } from 'node:util';
 import { blocksOf, type Example } from '../support/documentation.js';
@@ -10,6 +8,7 @@ import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
+import { ProcessGroup } from './process-group.js';
 import { outputPattern, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
@@ -28,11 +27,11 @@ const steps = readFileSync(TUTORIAL, 'utf8')
 const replacements = new Map<string, string>();
 const servers: { stop(): Promise<void> }[] = [];
 /** The first terminal. */
-let shop: { log: string; stop(): Promise<unknown> } | undefined;
+let shop: ProcessGroup | undefined;
 
 // Registered first, so that the instances stop before their folder is removed.
 afterAll(async () => {
-  await shop?.stop();
+  await shop?.stop('SIGINT');
   for (const server of servers) await server.stop();
 });
 
@@ -113,22 +112,12 @@ function runCommands(commands: string, hasOutput: boolean): Promise<string> {
 
 /** Presses Ctrl+C in the first terminal, starts the shop, and returns its log once both instances are ready. */
 async function restartShop(): Promise<string> {
-  await shop?.stop();
-  const child = spawn('sh', ['-c', START_SHOP], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT, detached: true });
-  const closed = once(child, 'close');
-  const isRunning = () => child.exitCode === null && child.signalCode === null;
-  const terminal = {
-    log: '',
-    stop: () => {
-      if (isRunning()) process.kill(-child.pid!, 'SIGINT');
-      return closed;
-    },
-  };
+  await shop?.stop('SIGINT');
+  const terminal = new ProcessGroup('sh', ['-c', START_SHOP], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT });
   shop = terminal;
-  for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (data: Buffer) => (terminal.log += String(data)));
   await until(() => {
-    if (!isRunning() || /exited with code|WARN|ERROR/.test(terminal.log)) throw new Error(terminal.log);
+    const hasExited = (terminal.leader.exitCode ?? terminal.leader.signalCode) !== null;
+    if (hasExited || /exited with code|WARN|ERROR/.test(terminal.log)) throw new Error(terminal.log);
     return terminal.log.match(/successfully started.*\n/g)?.length === 2;
   }, START_TIMEOUT_MS);
   return terminal.log;
