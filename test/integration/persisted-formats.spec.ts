@@ -36,7 +36,7 @@ import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
-import { useCleanUps } from '../support/clean-ups.js';
+import { serverStarter, useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 import { connectedClient } from '../support/stores/zookeeper-backend.js';
@@ -46,12 +46,7 @@ import { Gate, until } from '../support/time.js';
 const TICK = 946_695_600_000;
 
 const cleanUps = useCleanUps();
-
-async function started<T extends { stop(): unknown }>(starting: T | Promise<T>): Promise<T> {
-  const server = await starting;
-  cleanUps.push(() => server.stop());
-  return server;
-}
+const started = serverStarter(cleanUps);
 
 async function boot(metadata: ModuleMetadata) {
   const module = await Test.createTestingModule(metadata).setLogger(silent).compile();

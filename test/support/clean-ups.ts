@@ -8,3 +8,12 @@ export function useCleanUps(): (() => unknown)[] {
   });
   return cleanUps;
 }
+
+/** Returns a function that awaits the start of a server, and adds its `stop()` to the clean-ups. */
+export function serverStarter(cleanUps: (() => unknown)[]) {
+  return async <Server extends { stop(): unknown }>(starting: Server | Promise<Server>): Promise<Server> => {
+    const server = await starting;
+    cleanUps.push(() => server.stop());
+    return server;
+  };
+}

@@ -19,7 +19,7 @@ import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
-import { useCleanUps } from '../../support/clean-ups.js';
+import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
@@ -38,12 +38,7 @@ interface Target {
 
 const PASSWORD = 'a-secret-password';
 const cleanUps = useCleanUps();
-
-async function started<Server extends { stop(): Promise<void> }>(starting: Promise<Server>): Promise<Server> {
-  const server = await starting;
-  cleanUps.push(() => server.stop());
-  return server;
-}
+const started = serverStarter(cleanUps);
 
 async function redisNode(commands: string[]) {
   const server = await started(RedisServer.start());
