@@ -162,7 +162,7 @@ interface Pg {
 
 function pg(db: unknown): Client | undefined {
   if (!has<Pg>(db, 'query', 'connect')) return undefined;
-  // Anything else with these two methods counts as a pool, even a mock of a QueryRunner.
+  // Any object with query() and connect() that is not a Client counts as a Pool, even a mocked TypeORM QueryRunner.
   const isClient = 'connectionParameters' in db;
   const run = ({ sql, values, plain }: Statement) => db.query({ ...(plain && PG_PLAIN), text: sql, values });
   return {

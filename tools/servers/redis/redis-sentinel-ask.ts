@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 
-// The timeout for a failover, in ms. After a stall of two seconds, a sentinel starts none for 30 s (TILT mode).
-const PATIENCE = 50_000;
+// After a stall of two seconds, a sentinel is in TILT mode, and starts no failover for 30 s.
+const WAIT_TIMEOUT_MS = 50_000;
 // ms for one command. Longer than the machine may let this process or the server stand still.
 const COMMAND_TIMEOUT = 10_000;
 
@@ -27,11 +27,11 @@ export async function ask(port: number, command: string, ...args: readonly strin
 
 /** Asks until the answer is yes; an error is a no. */
 export async function eventually(what: string, condition: () => Promise<boolean>, more = () => ''): Promise<void> {
-  const deadline = performance.now() + PATIENCE;
+  const deadline = performance.now() + WAIT_TIMEOUT_MS;
   let last: unknown;
   while (!(await condition().catch((error: unknown) => ((last = error), false)))) {
     if (performance.now() > deadline)
-      throw new Error(`waited ${PATIENCE} ms in vain for ${what}${more()}`, { cause: last });
+      throw new Error(`waited ${WAIT_TIMEOUT_MS} ms in vain for ${what}${more()}`, { cause: last });
     await sleep(50);
   }
 }
