@@ -183,7 +183,7 @@ type Mysql2Call = (options: object, done: (error: unknown, result: unknown) => v
 interface Mysql2 {
   readonly query: Mysql2Call;
   readonly execute: Mysql2Call;
-  /** Shared by all connections of a pool. */
+  /** Each connection of a pool has its own copy, except in older versions. */
   readonly config?: unknown;
   /** The promise API wraps the callback API. */
   readonly connection?: unknown;

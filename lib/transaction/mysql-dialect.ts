@@ -4,6 +4,8 @@ import { optionError } from '../core/options/index.js';
 import { saysTransactionEnded, serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
+import type { Row } from '../sql/tables/declaration.js';
+import { engineHazard } from '../sql/tables/mysql-ddl.js';
 import { deadlock, LockTransactionError, notInTransaction, type TransactionState } from './transaction-errors.js';
 import type { LockingDialect, TransactionLock } from './transaction-lock.js';
 
@@ -44,10 +46,9 @@ export const mysqlDialect: LockingDialect = {
     try {
       await together([lock.execute(outer), lock.execute(inner)]);
       const session = await readSession(lock);
+      await lock.checkTables((table) => checkTable(lock, session, table), session.database);
       await lock.execute(`RELEASE ${inner}`);
       await runBounded(lock, session, lockRowStatement(lock));
-      // Only after the row is locked, so that the query cannot start the transaction's snapshot too early.
-      await lock.checkTables(session.database);
       const token = lock.settings.fencing ? await nextToken(lock) : undefined;
       await lock.execute(`RELEASE ${outer}`);
       return token;
@@ -133,10 +134,11 @@ function explain(error: unknown, lock: TransactionLock, state: TransactionState 
 
 type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 
-/** Reads the server type, lock wait timeout and database of a session. Rejects if the server is read-only. */
+/** Reads the server type and the settings of a session. Rejects if the server is read-only. */
 async function readSession(lock: TransactionLock) {
-  const { server, seconds, name, demoted } = await lock.one(
-    `SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
+  const { server, seconds, modes, name, demoted } = await lock.one(
+    'SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, @@SESSION.sql_mode AS modes, ' +
+      `DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
   );
   // A privileged user could lock the row on a replica, but that would exclude nobody on the primary.
   if (readBoolean(demoted, 'demoted')) {
@@ -150,8 +152,35 @@ async function readSession(lock: TransactionLock) {
     isMariadb: readText(server, 'server').includes('MariaDB'),
     /** In seconds. */
     lockWaitTimeout: readNumber(seconds, 'seconds'),
+    sqlModes: readText(modes, 'modes').split(','),
     database: readText(name, 'name'),
   };
+}
+
+/** Does not use `information_schema`, because a query on it starts the transaction's snapshot on MySQL. */
+async function checkTable(lock: TransactionLock, session: MysqlSession, name: string): Promise<boolean> {
+  // By position, because a hook of the application can rename the column "Create Table".
+  const [, definition] = Object.values(await showCreateTable(lock, session, name));
+  // A view has no engine.
+  const engines = /^\) ENGINE=(\w+)/m.exec(readText(definition, 'Create Table'))?.slice(1) ?? [];
+  const hazard = engineHazard(name, engines);
+  if (hazard !== undefined) throw optionError(lock.settings.callSite, hazard);
+  return true;
+}
+
+/** Overrides the SQL modes that hide a table's engine: `ANSI`, and several more on MariaDB. */
+async function showCreateTable(lock: TransactionLock, session: MysqlSession, name: string): Promise<Row> {
+  const { isMariadb, sqlModes } = session;
+  const text = `SHOW CREATE TABLE \`${name}\``;
+  if (isMariadb) return lock.one(`SET STATEMENT sql_mode = '' FOR ${text}`);
+  if (!sqlModes.includes('ANSI')) return lock.one(text);
+  // The modes that ANSI implies are listed separately, and remain set.
+  const [, row] = await together([
+    lock.execute(`SET SESSION sql_mode = '${sqlModes.filter((mode) => mode !== 'ANSI').join()}'`),
+    lock.one(text),
+    lock.execute(`SET SESSION sql_mode = '${sqlModes.join()}'`),
+  ]);
+  return row;
 }
 
 /**

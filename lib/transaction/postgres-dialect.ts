@@ -4,6 +4,7 @@ import { serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';
+import { findObject } from '../sql/tables/ensure-tables.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
 import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
@@ -29,7 +30,7 @@ export const postgresDialect: LockingDialect = {
 
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     try {
-      await lock.checkTables();
+      await lock.checkTables((table) => checkTable(lock, table));
       const outcome = await runBlock(lock, `nestjs_distributed_lock.${name}`);
       const code = readText(outcome['code'], 'code');
       if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
@@ -47,6 +48,10 @@ export const postgresDialect: LockingDialect = {
     }
   },
 };
+
+function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
+  return findObject(postgresDdl, async (text) => [await lock.one(text)], lock.settings, { kind: 'TABLE', name });
+}
 
 /**
  * Runs the block, and returns its outcome. A block has neither parameters nor a result, so both pass through a

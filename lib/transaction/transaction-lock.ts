@@ -5,14 +5,12 @@ import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import type { Row } from '../sql/tables/declaration.js';
-import { findObject } from '../sql/tables/ensure-tables.js';
-import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
-import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 /**
  * The server-specific parts of a transaction lock. A dialect never rolls back, not even to a savepoint: the application
- * may have sent statements of its own in between.
+ * may have sent statements of its own in between. Where the server allows it, no statement starts the transaction's
+ * snapshot either, not even after the lock is granted: the application may take another lock before it reads.
  */
 export interface LockingDialect {
   /** The error codes for which a retry cannot help. */
@@ -39,7 +37,7 @@ interface CallQueue {
 
 const queues = new WeakMap<object, CallQueue>();
 
-/** The tables that have passed {@link TransactionLock.checkTables}, by pool. */
+/** The tables that have passed {@link TransactionLock.checkTables}, by the `origin` of the session. */
 const checked = new WeakMap<object, Set<string>>();
 
 /** The state of one `lockInTransaction()` call: its key, its remaining wait, and the session for its statements. */
@@ -136,30 +134,28 @@ export class TransactionLock {
 
   /**
    * Rejects tables that cannot exclude callers: those with another engine than InnoDB, or with row-level security. It
-   * checks once per pool and table.
+   * checks each table once for a pool, or for a connection or an adapter whose pool is unknown.
    *
    * It creates none. On MySQL, DDL would commit the caller's transaction. Elsewhere, the table would be invisible to
    * others until the commit, and vanish with a rollback.
    *
+   * @param check rejects for such a table, and otherwise resolves to whether the table exists
    * @param database the selected database, which can differ between the connections of a pool
    * @throws LockOptionsError naming the table and the fix
    */
-  async checkTables(database = ''): Promise<void> {
+  async checkTables(check: (name: string) => Promise<boolean>, database = ''): Promise<void> {
     const { settings, session } = this;
     const { set, tables, mode, fencing } = settings;
-    const isMysql = set.dialect === 'mysql';
     const names = [
       ...(mode === 'row' ? [tables.lock] : []),
-      ...(fencing && isMysql ? [tables.fence] : []),
+      ...(fencing && set.dialect === 'mysql' ? [tables.fence] : []),
       ...(set.feature === 'once' ? [set.tables.lock] : []),
     ];
+    const known = checked.get(session.origin) ?? new Set();
+    checked.set(session.origin, known);
     for (const name of names) {
-      const known = checked.get(session.origin) ?? new Set();
       const id = `${set.schema ?? database}.${name}`;
-      if (known.has(id)) continue;
-      const query = async (text: string) => [await this.one(text)];
-      if (await findObject(isMysql ? mysqlDdl : postgresDdl, query, settings, { kind: 'TABLE', name }))
-        checked.set(session.origin, known.add(id));
+      if (!known.has(id) && (await check(name))) known.add(id);
     }
   }
 

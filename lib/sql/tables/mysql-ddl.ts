@@ -107,6 +107,16 @@ function literal(text: string): string {
   return /^[\w.-]*$/.test(text) ? `'${text}'` : `X'${Buffer.from(text).toString('hex')}'`;
 }
 
+/** Returns the problem and its fix if one of the engines of a table is not InnoDB. */
+export function engineHazard(name: string, engines: readonly string[]): string | undefined {
+  const other = engines.find((engine) => engine !== 'InnoDB');
+  return (
+    other &&
+    `the engine of the table "${name}" is ${other}, but must be InnoDB: other engines do not lock rows, so two ` +
+      `callers could hold one key at the same time. Run ALTER TABLE \`${name}\` ENGINE=InnoDB`
+  );
+}
+
 export const mysqlDdl: ServerDdl<Table> = {
   // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
   faults: { 1146: 'missing', 1142: 'denied', 1143: 'denied', 1054: 'mismatch' },
@@ -141,15 +151,8 @@ export const mysqlDdl: ServerDdl<Table> = {
     );
     if (readNumber(row?.['found'], 'found') === 0) return undefined;
     // A view has no engine, and a temporary table that hides another adds a second one.
-    const other = unlessNull(row?.['engines'], 'engines', readText)
-      ?.split(',')
-      .find((engine) => engine !== 'InnoDB');
-    return {
-      hazard:
-        other &&
-        `the engine of the table "${name}" is ${other}, but must be InnoDB: other engines do not lock rows, so two ` +
-          `callers could hold one key at the same time. Run ALTER TABLE \`${name}\` ENGINE=InnoDB`,
-    };
+    const engines = unlessNull(row?.['engines'], 'engines', readText)?.split(',') ?? [];
+    return { hazard: engineHazard(name, engines) };
   },
 
   // The catalog does not show privileges that come from roles, so statements without effect test them.

@@ -12,7 +12,8 @@ import {
 } from '../../../lib/transaction/index.js';
 import { LIBRARIES, type Address, type Opened } from '../../support/orms/libraries.mjs';
 import { excludes, openStores } from '../pools/excludes.js';
-import { abandonedCalls, concurrentTransactions } from './transactions.js';
+import { bank } from './bank.js';
+import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
 
 /** One database, and the stores for it. */
 export interface Database {
@@ -174,16 +175,19 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
       });
     } else {
       concurrentTransactions(dialect, () => library, table);
-      abandonedCalls(
-        dialect,
-        name,
-        () => library,
-        () => open({ ...address(), connections: 1 }),
-      );
+      const openSingle = () => open({ ...address(), connections: 1 });
+      newPools(name, () => library, openSingle, table);
+      abandonedCalls(dialect, name, () => library, openSingle);
     }
   });
 
   if (dialect !== 'sqlite') {
+    bank(
+      dialect,
+      address,
+      libraries.map(([name]) => name),
+    );
+
     it('connects with settings whose password is not enumerable', async () => {
       const { host, port, user, password, database } = address();
       const db = knex({

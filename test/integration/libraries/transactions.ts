@@ -1,7 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
+import { fencedRow } from '../../../lib/fencing/index.js';
+import { transactionOf } from '../../../lib/sql/executor.js';
 import {
   lockInTransaction,
   LockTransactionError,
@@ -261,6 +263,58 @@ export function concurrentTransactions(
       expect([...new Set(tokens)].sort((a, b) => Number(a - b))).toEqual(tokens);
     });
   });
+}
+
+/**
+ * Defines the tests of the first calls through a pool, which check their tables.
+ *
+ * @param openSingle opens the library with a pool of one connection
+ * @param table qualifies a table name
+ */
+export function newPools(
+  name: string,
+  library: () => Opened,
+  openSingle: () => Promise<Opened>,
+  table: (own: string) => string,
+): void {
+  const CALLS: Record<string, (tx: SqlClient, id: string) => Promise<unknown>> = {
+    'lockInTransaction()': (tx, id) => lockInTransaction(tx, id, { mode: 'row', fencing: true }),
+    'onceInTransaction()': (tx, id) => onceInTransaction(tx, id, () => undefined),
+    'fencedRow()': (tx, id) => fencedRow(tx, 1n, { table: 'account', where: { id } }).read(['balance']),
+  };
+
+  it.each(Object.entries(CALLS))('%s starts no snapshot, on first use or later', async (_, call) => {
+    const [single, id] = [await openSingle(), randomUUID()];
+    // Bound, because MikroORM would join the transaction of the async context.
+    const commit = AsyncResource.bind((text: string) => library().transaction((_, sql) => sql(text)));
+    try {
+      await commit(`INSERT INTO ${table('account')} (id) VALUES ('${id}')`);
+      await commit(`INSERT INTO ${table('counter')} (id, value) VALUES ('${id}', 0)`);
+      for (const value of [1, 2]) {
+        const [row] = await single.transaction(async (tx, sql) => {
+          await call(tx, id);
+          await commit(`UPDATE ${table('counter')} SET value = ${value} WHERE id = '${id}'`);
+          return sql(`SELECT value FROM ${table('counter')} WHERE id = '${id}'`);
+        });
+        expect(Number(row!['value'])).toBe(value);
+      }
+    } finally {
+      await single.close();
+    }
+  });
+
+  // An adapter lasts for one transaction.
+  if (!name.includes('adapter')) {
+    it('remembers the checked tables from one transaction to the next', async () => {
+      const single = await openSingle();
+      const origins = new Set<object>();
+      const note = () => single.transaction(async (tx) => void origins.add(transactionOf(tx, 'test').origin));
+      await note()
+        .then(note)
+        .finally(() => single.close());
+      expect(origins.size).toBe(1);
+    });
+  }
 }
 
 /**

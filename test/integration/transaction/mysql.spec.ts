@@ -310,6 +310,23 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('DROP TABLE tx_isam, tx_isam_fence, tx_memory, tx_memory_fence');
   });
 
+  it.each(['', 'ANSI', ...(onMysql ? [] : ['ORACLE', 'NO_TABLE_OPTIONS', 'EMPTY_STRING_IS_NULL'])])(
+    "checks the engine under the SQL mode '%s', and keeps that mode",
+    async (mode) => {
+      const [tx, table] = [await connect(), `tx_mode_${mode}`];
+      for (const statement of mysqlSchema({ feature: 'transaction', table })) await tx.query(statement);
+      await tx.query(`ALTER TABLE ${table}_fence ENGINE=MyISAM`);
+      await tx.query(`SET SESSION sql_mode = '${mode}'`);
+      const before = await one(tx, 'SELECT @@sql_mode');
+      await tx.query('START TRANSACTION');
+      await lockInTransaction(tx, 'k', { table });
+      await expect(lockInTransaction(tx, 'k', { table, fencing: true })).rejects.toThrow('is MyISAM');
+      expect(await one(tx, 'SELECT @@sql_mode')).toEqual(before);
+      await tx.query('ROLLBACK');
+      await tx.query(`DROP TABLE ${table}, ${table}_fence`);
+    },
+  );
+
   it('checks the engine once per table and database', async () => {
     const tx = await connect();
     for (const statement of mysqlSchema({ feature: 'transaction', table: 'tx_once' })) await tx.query(statement);
@@ -320,7 +337,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
       return tx.query(text);
     };
     const adapter = adapterOf(query);
-    const asked = (): number => log.filter((text) => text.includes('information_schema')).length;
+    const asked = (): number => log.filter((text) => text.includes('SHOW CREATE TABLE')).length;
     const { database } = await one(tx, 'SELECT DATABASE() AS `database`');
     await tx.query('START TRANSACTION');
     for (const key of ['a', 'b', 'a']) await lockInTransaction(adapter, key);
