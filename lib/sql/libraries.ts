@@ -15,6 +15,9 @@ export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
  * Connects `lockInTransaction()`, `onceInTransaction()` and `fencedRow()` to a library that is not supported directly.
  * Both methods must use the primary server, and let the driver's errors pass. Placeholders are `$1`, `$2`, … on
  * PostgreSQL, and `?` otherwise. Create one adapter for each transaction.
+ *
+ * Statements must run in the order of the calls of both methods, even if an earlier one is still in flight or fails.
+ * On MySQL, several that depend on each other are sent without waiting for a reply.
  */
 export interface SqlAdapter {
   /** The dialect of the statements. */

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers';
 import { isLockError, LockErrorCode, type LockError } from '../core/errors/index.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
@@ -5,7 +6,7 @@ import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/
 import { saysTransactionEnded } from '../sql/libraries.js';
 import { mysqlDialect } from './mysql-dialect.js';
 import { postgresDialect } from './postgres-dialect.js';
-import { ended, explainTableError, unavailable } from './transaction-errors.js';
+import { ended, explainTableError, interrupted, unavailable } from './transaction-errors.js';
 import { TransactionLock, type LockingDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
@@ -75,8 +76,48 @@ export function lockInSession(
   settings: TransactionLockSettings,
 ): Promise<bigint | undefined> {
   const lock = new TransactionLock(session, key, settings);
+  return runInTurn(lock, (dialect) => acquire(lock, dialect));
+}
+
+/** The identity that each connection has been asked for in this turn of the event loop. */
+const identities = new WeakMap<object, Promise<string>>();
+
+/**
+ * Identifies the open transaction of a session. The server does so, because one transaction can have several objects,
+ * and one object can serve several transactions.
+ *
+ * Calls that start together share one request, so that none continues after another has timed out. A later call may
+ * already come from the connection's next transaction.
+ */
+export function identifyTransaction(
+  session: TransactionExecutor,
+  key: string,
+  settings: TransactionLockSettings,
+): Promise<string> {
+  const { connection } = session;
+  const requested = identities.get(connection);
+  if (requested !== undefined) return requested;
+  const lock = new TransactionLock(session, key, settings);
+  const identity = runInTurn(lock, (dialect) => dialect.identify(lock));
+  identities.set(connection, identity);
+  setImmediate(() => identities.delete(connection));
+  return identity;
+}
+
+/** Runs the statements of a call after the earlier calls on its connection, and explains their errors. */
+function runInTurn<T>(lock: TransactionLock, work: (dialect: LockingDialect) => Promise<T>): Promise<T> {
+  const { session, key, settings } = lock;
   const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
-  return lock.afterOthers(() => acquire(lock, dialect));
+  return lock.afterOthers(async () => {
+    try {
+      return await work(dialect);
+    } catch (error) {
+      if (isForCaller(error)) throw error;
+      // A transaction that ends during the call, for example at Prisma's timeout, is not a mistake of the caller.
+      if (saysTransactionEnded(error)) throw lock.hasReply ? interrupted(key, error) : ended(settings.callSite, error);
+      throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
+    }
+  });
 }
 
 /**
@@ -86,17 +127,11 @@ export function lockInSession(
 const running = new Set<number>();
 
 async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
-  const { key, settings } = lock;
   let number = 0;
   while (running.has(number)) number += 1;
   running.add(number);
   try {
     return await dialect.acquire(lock, `call_${number}`);
-  } catch (error) {
-    if (isForCaller(error)) throw error;
-    // A transaction that ends during the call, for example at Prisma's timeout, is not a mistake of the caller.
-    if (!lock.hasReply && saysTransactionEnded(error)) throw ended(settings.callSite, error);
-    throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
   } finally {
     running.delete(number);
   }

@@ -6,7 +6,13 @@ import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { engineHazard } from '../sql/tables/mysql-ddl.js';
-import { deadlock, LockTransactionError, notInTransaction, type TransactionState } from './transaction-errors.js';
+import {
+  deadlock,
+  LockTransactionError,
+  notInTransaction,
+  SHORTEN_WAIT,
+  type TransactionState,
+} from './transaction-errors.js';
 import type { LockingDialect, TransactionLock } from './transaction-lock.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
@@ -20,6 +26,8 @@ const STATEMENT_TIMEOUT = 1969;
 
 // Avoids the caller's savepoint names, because MySQL replaces a savepoint of the same name.
 const SAVEPOINT_PREFIX = 'nestjs_distributed_lock_7c41e09ab25d_';
+
+const SESSION_ID = '@nestjs_distributed_lock_session';
 
 const ROLLED_BACK_ADVICE =
   'The whole transaction has been rolled back, and further statements would be committed immediately: retry the transaction from the start';
@@ -43,18 +51,30 @@ export const mysqlDialect: LockingDialect = {
 
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     const [outer, inner] = [`SAVEPOINT ${SAVEPOINT_PREFIX}${name}`, `SAVEPOINT ${SAVEPOINT_PREFIX}${name}_inner`];
+    let session: MysqlSession | undefined;
     try {
       await together([lock.execute(outer), lock.execute(inner)]);
-      const session = await readSession(lock);
-      await lock.checkTables((table) => checkTable(lock, session, table), session.database);
+      session = await readSession(lock);
+      await checkTables(lock, session);
       await lock.execute(`RELEASE ${inner}`);
       await runBounded(lock, session, lockRowStatement(lock));
       const token = lock.settings.fencing ? await nextToken(lock) : undefined;
       await lock.execute(`RELEASE ${outer}`);
       return token;
     } catch (error) {
-      throw explain(error, lock, await releaseAfterFailure(lock, outer)) ?? error;
+      throw explain(error, lock, session, await releaseAfterFailure(lock, outer)) ?? error;
     }
+  },
+
+  // The ID of a transaction needs privileges, so the session's counts of transaction statements take its place. A pool
+  // that resets its connections, as Prisma's does, restarts the counts, and also clears the variable.
+  async identify(lock: TransactionLock): Promise<string> {
+    const [, { id }, counts] = await together([
+      lock.execute(`SET ${SESSION_ID} = COALESCE(${SESSION_ID}, UUID())`),
+      lock.one(`SELECT CONCAT_WS(':', CONNECTION_ID(), HEX(${SESSION_ID})) AS id`),
+      lock.all("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"),
+    ]);
+    return [id, ...counts.flatMap((row) => Object.values(row))].map((part) => readText(part, 'id')).join(':');
   },
 };
 
@@ -93,7 +113,12 @@ async function releaseAfterFailure(lock: TransactionLock, savepoint: string): Pr
 }
 
 /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
-function explain(error: unknown, lock: TransactionLock, state: TransactionState | undefined): LockError | undefined {
+function explain(
+  error: unknown,
+  lock: TransactionLock,
+  session: MysqlSession | undefined,
+  state: TransactionState | undefined,
+): LockError | undefined {
   const { key, settings } = lock;
   const { errno } = serverError(error);
   if (errno === NO_SAVEPOINT) return notInTransaction(settings.callSite, key, 'START TRANSACTION', error);
@@ -113,7 +138,10 @@ function explain(error: unknown, lock: TransactionLock, state: TransactionState 
     case STATEMENT_TIMEOUT:
       if (!rolledBack) return lock.contended();
       return new LockTransactionError(
-        `"${key}" is locked by another owner, and the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`,
+        `"${key}" is locked by another owner, and ` +
+          (session?.rollsBackOnTimeout
+            ? `the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`
+            : `the transaction was rolled back during the wait. ${SHORTEN_WAIT}.`),
         'timeout',
         state,
         { key, cause: error },
@@ -136,9 +164,9 @@ type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 
 /** Reads the server type and the settings of a session. Rejects if the server is read-only. */
 async function readSession(lock: TransactionLock) {
-  const { server, seconds, modes, name, demoted } = await lock.one(
+  const { server, seconds, ends, modes, name, demoted } = await lock.one(
     'SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, @@SESSION.sql_mode AS modes, ' +
-      `DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
+      `@@GLOBAL.innodb_rollback_on_timeout AS ends, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
   );
   // A privileged user could lock the row on a replica, but that would exclude nobody on the primary.
   if (readBoolean(demoted, 'demoted')) {
@@ -152,20 +180,23 @@ async function readSession(lock: TransactionLock) {
     isMariadb: readText(server, 'server').includes('MariaDB'),
     /** In seconds. */
     lockWaitTimeout: readNumber(seconds, 'seconds'),
+    rollsBackOnTimeout: readBoolean(ends, 'ends'),
     sqlModes: readText(modes, 'modes').split(','),
     database: readText(name, 'name'),
   };
 }
 
 /** Does not use `information_schema`, because a query on it starts the transaction's snapshot on MySQL. */
-async function checkTable(lock: TransactionLock, session: MysqlSession, name: string): Promise<boolean> {
-  // By position, because a hook of the application can rename the column "Create Table".
-  const [, definition] = Object.values(await showCreateTable(lock, session, name));
-  // A view has no engine.
-  const engines = /^\) ENGINE=(\w+)/m.exec(readText(definition, 'Create Table'))?.slice(1) ?? [];
-  const hazard = engineHazard(name, engines);
-  if (hazard !== undefined) throw optionError(lock.settings.callSite, hazard);
-  return true;
+function checkTables(lock: TransactionLock, session: MysqlSession): Promise<void> {
+  return lock.checkTables(async (name) => {
+    // By position, because a hook of the application can rename the column "Create Table".
+    const [, definition] = Object.values(await showCreateTable(lock, session, name));
+    // A view has no engine.
+    const engines = /^\) ENGINE=(\w+)/m.exec(readText(definition, 'Create Table'))?.slice(1) ?? [];
+    const hazard = engineHazard(name, engines);
+    if (hazard !== undefined) throw optionError(lock.settings.callSite, hazard);
+    return true;
+  }, session.database);
 }
 
 /** Overrides the SQL modes that hide a table's engine: `ANSI`, and several more on MariaDB. */
@@ -202,7 +233,7 @@ function lockRowStatement({ settings, hash, text }: TransactionLock): string {
 async function runBounded(lock: TransactionLock, session: MysqlSession, text: string): Promise<void> {
   const wait = Math.max(0, lock.remaining);
   if (session.isMariadb) {
-    await runOnMariadb(lock, text, wait);
+    await runOnMariadb(lock, session, text, wait);
     return;
   }
   const bound = wholeSeconds(wait);
@@ -217,7 +248,7 @@ async function runBounded(lock: TransactionLock, session: MysqlSession, text: st
 /**
  * Limits the wait with `max_statement_time`, which has millisecond precision; InnoDB's timeout counts whole seconds.
  */
-async function runOnMariadb(lock: TransactionLock, text: string, wait: number): Promise<void> {
+async function runOnMariadb(lock: TransactionLock, session: MysqlSession, text: string, wait: number): Promise<void> {
   const tryOnce = () => lock.execute(`SET STATEMENT innodb_lock_wait_timeout = 0 FOR ${text}`);
   if (lock.settings.wait === 0) {
     await tryOnce();
@@ -231,8 +262,7 @@ async function runOnMariadb(lock: TransactionLock, text: string, wait: number): 
     if (serverError(error).errno !== STATEMENT_TIMEOUT) throw error;
     // The limit includes execution time, so the key may be free and the server merely slow. A non-blocking attempt
     // decides, unless its failure would roll back the whole transaction.
-    const { ends } = await lock.one('SELECT @@GLOBAL.innodb_rollback_on_timeout AS ends');
-    if (readBoolean(ends, 'ends')) throw error;
+    if (session.rollsBackOnTimeout) throw error;
     await tryOnce();
   }
 }

@@ -29,9 +29,9 @@ import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
-import { lockInSession } from './lock-in-transaction.js';
+import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { firstRow, TransactionLock } from './transaction-lock.js';
+import { rowsOf } from './transaction-lock.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
@@ -274,8 +274,6 @@ async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Pr
  * The statements of a record table. A row with an empty result belongs to an unfinished call, and counts as missing.
  */
 interface RecordStatements {
-  /** Identifies the transaction on the server, because several adapter objects can wrap the same one. */
-  readonly identify: string;
   reserve(table: string, id: string, key: string, ms: number): string;
   read(table: string, id: string): string;
   write(table: string, id: string, result: string, ms: number): string;
@@ -284,7 +282,6 @@ interface RecordStatements {
 // All values are hexadecimal or base64, so they cannot inject SQL. The no-op update still locks the row, so that it
 // cannot be deleted as expired before the result is written.
 const POSTGRES: RecordStatements = {
-  identify: `SELECT concat_ws(':', pg_backend_pid(), txid_current(), extract(epoch FROM now())) AS id`,
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, key, result, expires_at)
      VALUES (decode('${id}', 'hex'), convert_from(decode('${key}', 'hex'), 'UTF8'), '', clock_timestamp())
@@ -298,7 +295,6 @@ const POSTGRES: RecordStatements = {
 
 const mysqlExpiry = (ms: number): string => `UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND`;
 const MYSQL: RecordStatements = {
-  identify: `SELECT CONCAT_WS(':', HEX(@@hostname), @@port, CONNECTION_ID()) AS id`,
   // The row must not look expired while the callback runs: a clean-up would lock its index entry and wait for the row,
   // and so deadlock with the write.
   reserve: (table, id, key, ms) =>
@@ -319,41 +315,22 @@ async function serverRecord(
   settings: TransactionLockSettings,
   { key, table, retain }: RecordRequest,
 ): Promise<OnceRecord> {
-  const lock = () => lockInSession(session, `once:${key}`, settings);
   const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
   const id = keyHash(key).toString('hex');
-  const identity = await identify(new TransactionLock(session, key, settings), sql).catch(async (error: unknown) => {
-    // Taking the lock explains what is wrong with a transaction, and a driver's error does not.
-    if (!isLockError(error)) await lock();
-    throw error;
-  });
   return {
-    transaction: `${session.dialect}:${readColumn(identity, 'id', key)}`,
+    transaction: await identifyTransaction(session, key, settings),
     table,
     detectsRollback: true,
     async read() {
-      await lock();
+      await lockInSession(session, `once:${key}`, settings);
       // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
       const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
       await reserve(() => session.execute(insert), key);
-      const row = firstRow(await session.query(sql.read(table, id)), CALL_SITE);
-      return row && readColumn(row, 'result', key);
+      const [row] = rowsOf(await session.query(sql.read(table, id)), CALL_SITE);
+      return row && readResult(row, key);
     },
     write: (stored) => session.execute(sql.write(table, id, stored, retain)),
   };
-}
-
-/** The unfinished {@link identify} of each connection. */
-const identifying = new WeakMap<object, Promise<Row>>();
-
-/** Identifies the transaction. Concurrent calls share one query, so that none continues after another has timed out. */
-function identify(lock: TransactionLock, sql: RecordStatements): Promise<Row> {
-  const { connection } = lock.session;
-  const identity =
-    identifying.get(connection) ??
-    lock.afterOthers(() => lock.one(sql.identify)).finally(() => identifying.delete(connection));
-  identifying.set(connection, identity);
-  return identity;
 }
 
 /**
@@ -375,9 +352,9 @@ async function reserve(insert: () => Promise<unknown>, key: string): Promise<voi
 }
 
 /** @throws LockUnavailableError if the reply is not understood */
-function readColumn(row: Row, column: string, key: string): string {
+function readResult({ result }: Row, key: string): string {
   try {
-    return readText(row[column], column);
+    return readText(result, 'result');
   } catch (cause) {
     throw new LockUnavailableError(`The record of "${key}" could not be read: ${detailOf(cause)}`, { key, cause });
   }
@@ -412,7 +389,7 @@ function sqliteRecord(tx: SqlClient, { key, table, retain }: RecordRequest): Onc
         throw new LockContendedError({ key, waited: performance.now() - start });
       }
       const sql = `SELECT result FROM ${table} WHERE key = ? AND result <> '' AND expires_at > ?`;
-      const row = firstRow(await session.query(sql, [key, Date.now()]), CALL_SITE);
+      const [row] = rowsOf(await session.query(sql, [key, Date.now()]), CALL_SITE);
       return row && readText(row['result'], 'result');
     },
     write: (stored) =>

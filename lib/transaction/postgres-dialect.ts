@@ -1,4 +1,5 @@
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
+import { optionError } from '../core/options/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { serverError } from '../sql/libraries.js';
 import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
@@ -18,6 +19,14 @@ const DEADLOCK = '40P01';
 const NOT_AVAILABLE = '55P03';
 const CANCELED = '57014';
 const ABORTED_TRANSACTION = '25P02';
+const INSUFFICIENT_PRIVILEGE = '42501';
+const UNDEFINED_OBJECT = '42704';
+
+const LANGUAGE_FIXES: Partial<Record<string, string>> = {
+  [INSUFFICIENT_PRIVILEGE]:
+    "the role may not use that language. As a superuser, run GRANT USAGE ON LANGUAGE plpgsql TO ROLE. Replace ROLE with the application's role",
+  [UNDEFINED_OBJECT]: 'the database lacks that language. Run CREATE EXTENSION plpgsql',
+};
 
 /**
  * Takes the lock in a `DO` block. A wait that times out is an error, which would abort the transaction, and a rollback
@@ -37,17 +46,32 @@ export const postgresDialect: LockingDialect = {
       const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
       throw (await explainCaught(cause, lock)) ?? cause;
     } catch (error) {
-      if (serverError(error).state !== ABORTED_TRANSACTION) throw error;
-      const { key } = lock;
-      throw new LockTransactionError(
-        `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
-        'aborted',
-        'aborted',
-        { key, cause: error },
+      throw explainAborted(error, lock) ?? error;
+    }
+  },
+
+  // now() is the start of the transaction. txid_current() would fail on a standby, and so abort the transaction.
+  async identify(lock: TransactionLock): Promise<string> {
+    try {
+      const { id } = await lock.one(
+        "SELECT concat_ws(':', extract(epoch FROM pg_postmaster_start_time()), pg_backend_pid(), extract(epoch FROM now())) AS id",
       );
+      return readText(id, 'id');
+    } catch (error) {
+      throw explainAborted(error, lock) ?? error;
     }
   },
 };
+
+function explainAborted(error: unknown, { key }: TransactionLock): LockError | undefined {
+  if (serverError(error).state !== ABORTED_TRANSACTION) return undefined;
+  return new LockTransactionError(
+    `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
+    'aborted',
+    'aborted',
+    { key, cause: error },
+  );
+}
 
 function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
   return findObject(postgresDdl, async (text) => [await lock.one(text)], lock.settings, { kind: 'TABLE', name });
@@ -79,14 +103,24 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
       key,
     });
   }
-  await lock.execute(block(settings, setting), wait);
+  await lock.execute(block(settings, setting), wait).catch((error: unknown) => {
+    throw explainLanguage(error, lock) ?? error;
+  });
   // By hash, because the application's rollback to a savepoint can restore the outcome of an earlier call.
-  const outcome = await lock.find(
+  const [outcome] = await lock.all(
     `SELECT code, message, token FROM jsonb_to_record(${jsonIn(setting)})
      AS outcome (hash text, code text, message text, token text) WHERE hash = '${hash}'`,
   );
   if (outcome === undefined) throw notInTransaction(settings.callSite, key, 'BEGIN', undefined);
   return outcome;
+}
+
+/** Explains why the server refused to run the block. The block itself catches the errors of its tables. */
+function explainLanguage(error: unknown, { settings }: TransactionLock): LockError | undefined {
+  const fix = LANGUAGE_FIXES[String(serverError(error).state)];
+  return fix === undefined
+    ? undefined
+    : optionError(settings.callSite, `the lock is acquired in a PL/pgSQL block, but ${fix}`, error);
 }
 
 /** Returns an SQL expression for the value of a setting, which is NULL outside the transaction that has set it. */

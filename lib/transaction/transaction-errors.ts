@@ -11,8 +11,8 @@ import { tableError, type TableUser } from '../sql/tables/table-errors.js';
  *
  * - `deadlock`: the server chose this transaction as a deadlock victim (40P01, 1213).
  * - `conflict`: a serialization failure, because the row changed after this transaction's snapshot (40001, 1020).
- * - `timeout`: the wait expired, and the server is configured to roll back the whole transaction in that case
- *   (`innodb_rollback_on_timeout`).
+ * - `timeout`: the wait expired, and the whole transaction has been rolled back: by the server
+ *   (`innodb_rollback_on_timeout`), or by the application during the wait, as at Prisma's timeout.
  * - `aborted`: an earlier statement of the transaction had already failed (25P02).
  */
 export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted';
@@ -21,8 +21,8 @@ export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted'
  * The state of the caller's transaction after the failure.
  *
  * - `usable`: unchanged by the call.
- * - `rolled-back`: the server has rolled back the whole transaction. On MySQL, every further statement would be
- *   committed immediately.
+ * - `rolled-back`: the whole transaction has been rolled back. On MySQL, every further statement would be committed
+ *   immediately.
  * - `aborted`: it accepts only a rollback.
  */
 export type TransactionState = 'usable' | 'rolled-back' | 'aborted';
@@ -73,6 +73,17 @@ export function ended(callSite: string, cause: unknown): LockOptionsError {
     'tx is a transaction that has ended already. Pass one that is open, and await the call within its callback',
     cause,
   );
+}
+
+/** The advice for a transaction that has ended while a call was waiting. */
+export const SHORTEN_WAIT = "If it has a timeout, as with Prisma's $transaction(), keep wait shorter than that";
+
+/** Creates the error for a transaction that has ended during a call. @param cause the library's error */
+export function interrupted(key: string, cause: unknown): LockUnavailableError {
+  return new LockUnavailableError(`"${key}" was not locked: the transaction ended during the call. ${SHORTEN_WAIT}.`, {
+    key,
+    cause,
+  });
 }
 
 /**

@@ -23,6 +23,13 @@ export interface LockingDialect {
    * @throws the caller's error, or the server's if the dialect has no explanation for it
    */
   acquire(lock: TransactionLock, name: string): Promise<bigint | undefined>;
+  /**
+   * Returns a string that is the same throughout the open transaction, and differs for every other transaction, also
+   * on the same connection. It writes nothing, so it works on a read-only server.
+   *
+   * @throws as {@link acquire} does
+   */
+  identify(lock: TransactionLock): Promise<string>;
 }
 
 /** The calls on one connection, which are numbered in their order of arrival. */
@@ -117,14 +124,14 @@ export class TransactionLock {
     await this.#bounded(this.session.execute(text), wait);
   }
 
-  /** Runs a query, and returns its row, if any. */
-  async find(text: string, wait = 0): Promise<Row | undefined> {
-    return firstRow(await this.#bounded(this.session.query(text), wait), this.settings.callSite);
+  /** Runs a query, and returns its rows. */
+  async all(text: string, wait = 0): Promise<readonly Row[]> {
+    return rowsOf(await this.#bounded(this.session.query(text), wait), this.settings.callSite);
   }
 
   /** Runs a query that always has one row. */
   async one(text: string, wait?: number): Promise<Row> {
-    const row = await this.find(text, wait);
+    const [row] = await this.all(text, wait);
     if (row !== undefined) return row;
     throw optionError(
       this.settings.callSite,
@@ -177,9 +184,8 @@ export class TransactionLock {
 }
 
 /** @throws LockOptionsError when a result is not an array of objects */
-export function firstRow(rows: unknown, callSite: string): Row | undefined {
-  if (Array.isArray(rows) && rows.every((row) => isObject(row) && !Array.isArray(row)))
-    return rows[0] as Row | undefined;
+export function rowsOf(rows: unknown, callSite: string): readonly Row[] {
+  if (Array.isArray(rows) && rows.every((row) => isObject(row) && !Array.isArray(row))) return rows as Row[];
   throw optionError(
     callSite,
     'tx returned the result of a SELECT in another form than expected. It must return an array of rows as objects',

@@ -318,7 +318,7 @@ export function newPools(
 }
 
 /**
- * Defines the test of calls that are in flight when another branch causes a rollback.
+ * Defines the tests of calls that are in flight when another branch causes a rollback.
  *
  * @param openSingle opens the library with a pool of one connection
  */
@@ -328,6 +328,63 @@ export function abandonedCalls(
   library: () => Opened,
   openSingle: () => Promise<Opened>,
 ): void {
+  it.each(['another', 'the same'])(
+    'runs onceInTransaction() for %s key while a callback of the previous transaction is still running',
+    async (which) => {
+      const single = await openSingle();
+      const [key, callback] = [randomUUID(), new Gate()];
+      let abandoned!: Promise<unknown>;
+      try {
+        const failed = single.transaction(async (tx) => {
+          abandoned = onceInTransaction(tx, key, () =>
+            callback.pass().then(() => Promise.reject(new Error('declined'))),
+          );
+          await Promise.race([callback.reached, abandoned]);
+          throw new Error('timed out');
+        });
+        await expect(failed).rejects.toThrow('timed out');
+        const following = single.transaction((tx) =>
+          onceInTransaction(tx, which === 'another' ? randomUUID() : key, () => 'paid'),
+        );
+        // Makes a call that waits for the callback fail, instead of hanging.
+        const timer = setTimeout(() => callback.open(), 5_000);
+        expect(await following.finally(() => clearTimeout(timer))).toEqual({ first: true, result: 'paid' });
+      } finally {
+        callback.open();
+        await expect(abandoned).rejects.toThrow('declined');
+        await single.close();
+      }
+    },
+  );
+
+  // Only the calls through a driver's connection queue behind those of its previous transaction.
+  if (/^(pg|mysql2)/.test(name))
+    it('does not fail onceInTransaction() with the error of a call that a rollback has interrupted', async () => {
+      const single = await openSingle();
+      try {
+        for (let statements = 0; statements < 8; statements += 1) {
+          let abandoned!: Promise<unknown>;
+          const failed = single.transaction(async (tx, sql) => {
+            abandoned = Promise.allSettled([
+              lockInTransaction(tx, randomUUID()),
+              onceInTransaction(tx, randomUUID(), () => undefined),
+            ]);
+            for (let count = 0; count < statements; count += 1) await sql('SELECT 1 AS one');
+            throw new Error('sold out');
+          });
+          const following = single.transaction(async (tx) => {
+            const outcome = await onceInTransaction(tx, randomUUID(), () => 'paid');
+            await abandoned;
+            return outcome;
+          });
+          const [, outcome] = await Promise.all([expect(failed).rejects.toThrow('sold out'), following]);
+          expect(outcome).toEqual({ first: true, result: 'paid' });
+        }
+      } finally {
+        await single.close();
+      }
+    });
+
   it('leaves the next transaction on a connection alone, wherever a rollback interrupts its calls', async () => {
     const single = await openSingle();
     const readTimeout = () => single.transaction((_, sql) => sql(selectLockTimeout(dialect)));

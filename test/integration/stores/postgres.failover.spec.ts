@@ -15,7 +15,7 @@ import {
   postgresStore,
   type PostgresStoreOptions,
 } from '../../../lib/stores/sql/postgres/index.js';
-import { lockInTransaction } from '../../../lib/transaction/index.js';
+import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { ReplicatedPostgres } from '../../../tools/servers/replicated-postgres.js';
@@ -351,6 +351,16 @@ describe.each(['advisory', 'row'] as const)('lockInTransaction() in mode %s', (m
     cluster.proxy.blackHole();
     const next = await begin({ connectionString: cluster.primary.url });
     await expect(lockInTransaction(next, 'key', { mode, table, wait: 30_000 })).resolves.toMatchObject({ key: 'key' });
+  });
+});
+
+test('onceInTransaction() on a standby advises connecting to the primary', async () => {
+  const standby = await cluster.primary.startReplica();
+  cleanUps.push(() => standby.stop());
+  const tx = await begin({ connectionString: standby.url });
+  await expect(onceInTransaction(tx, 'key', () => 1)).rejects.toMatchObject({
+    code: LockErrorCode.Unavailable,
+    detail: expect.stringContaining('connect to the primary'),
   });
 });
 

@@ -4,9 +4,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import mysql from 'mysql2/promise';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
-import { lockInTransaction, LockTransactionError, type SqlAdapter } from '../../../lib/transaction/index.js';
-import { onMysql, SERVER_NAME, sharedMysql } from '../../../tools/servers/mysql-server.js';
+import {
+  lockInTransaction,
+  LockTransactionError,
+  onceInTransaction,
+  type SqlAdapter,
+} from '../../../lib/transaction/index.js';
+import { MysqlServer, onMysql, SERVER_NAME, sharedMysql } from '../../../tools/servers/mysql-server.js';
+import { LIBRARIES } from '../../support/orms/libraries.mjs';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
+import { Gate } from '../../support/time.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { abandonedWork, concurrentWork, type Connection } from './concurrent-work.js';
 import { acrossProcesses } from './processes.js';
@@ -122,17 +129,38 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
   });
 
   it('reports that the server rolled back the whole transaction at a timeout', async () => {
-    const tx = await begin();
-    const query = async (text: string): Promise<unknown> => {
-      if (!text.includes('INSERT')) return tx.query(text);
-      // Simulates innodb_rollback_on_timeout.
-      await tx.query('ROLLBACK');
-      throw Object.assign(new Error('Lock wait timeout exceeded'), { errno: 1205 });
+    const strict = await MysqlServer.start({ args: ['--innodb-rollback-on-timeout'] });
+    try {
+      const [holder, tx] = [await connect(strict.url), await connect(strict.url)];
+      for (const statement of mysqlSchema({ feature: 'transaction' })) await tx.query(statement);
+      for (const each of [holder, tx]) await each.query('START TRANSACTION');
+      await lockInTransaction(holder, 'k');
+      await expect(lockInTransaction(tx, 'k', { wait: 0 })).rejects.toMatchObject({
+        reason: 'timeout',
+        transaction: 'rolled-back',
+        detail: expect.stringContaining('innodb_rollback_on_timeout'),
+      });
+    } finally {
+      await strict.stop();
+    }
+  });
+
+  it("does not blame the server for the application's rollback during a wait", async () => {
+    const key = randomUUID();
+    const [holder, tx] = [await begin(), await begin()];
+    await lockInTransaction(holder, key);
+    // Queues the rollback behind the statement that waits.
+    const query = (text: string): Promise<unknown> => {
+      const reply = tx.query(text);
+      if (text.includes('INSERT')) void tx.query('ROLLBACK');
+      return reply;
     };
-    await expect(lockInTransaction(adapterOf(query), 'k')).rejects.toMatchObject({
+    await expect(lockInTransaction(adapterOf(query), key, { wait: 0 })).rejects.toMatchObject({
       reason: 'timeout',
       transaction: 'rolled-back',
+      detail: expect.not.stringContaining('innodb_rollback_on_timeout'),
     });
+    await holder.query('COMMIT');
   });
 
   it('keeps the lock on an existing row, but not on an inserted one, after a rollback to an earlier savepoint', async () => {
@@ -511,6 +539,76 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     expect(later.fencingToken).toBeGreaterThan(fencingToken!);
     await next.query('COMMIT');
     expect(await one(next, 'SELECT COUNT(*) AS count FROM distributed_lock_tx_fence')).toMatchObject({ count: 0 });
+  });
+});
+
+describe(`onceInTransaction on ${SERVER_NAME}`, () => {
+  it('runs the callback once for concurrent calls through several objects of one transaction', async () => {
+    const [key, tx] = [randomUUID(), await begin()];
+    let runs = 0;
+    const call = () =>
+      onceInTransaction(
+        adapterOf((text) => tx.query(text)),
+        key,
+        () => sleep(20, (runs += 1)),
+      );
+    expect((await Promise.all([call(), call(), call()])).map(({ result }) => result)).toEqual([1, 1, 1]);
+    await tx.query('COMMIT');
+  });
+
+  it.each([
+    ['a rollback without autocommit', 'SET autocommit = 0', (tx: mysql.Connection) => tx.query('ROLLBACK')],
+    ['a commit without autocommit', 'SET autocommit = 0', (tx: mysql.Connection) => tx.query('COMMIT')],
+    ['a reset of the connection', 'START TRANSACTION', (tx: mysql.Connection) => tx.reset()],
+  ])(
+    'recognizes the next transaction after %s',
+    async (_, beginning, end) => {
+      const [tx, callback] = [await connect(), new Gate()];
+      await tx.query(beginning);
+      const abandoned = onceInTransaction(tx, randomUUID(), () => callback.pass());
+      await callback.reached;
+      await end(tx);
+      await tx.query(beginning);
+      await onceInTransaction(tx, randomUUID(), () => callback.open());
+      await abandoned;
+      await tx.query('ROLLBACK');
+    },
+    20_000,
+  );
+});
+
+describe("Prisma's timeout", () => {
+  /** Returns a client with one connection, whose transactions time out after four seconds. */
+  function connectPrisma() {
+    const { hostname: host, port, username: user, password, pathname } = new URL(server.url);
+    const address = { host, port: Number(port), user, password, database: pathname.slice(1) };
+    return LIBRARIES.mysql['Prisma']!({ ...address, connections: 1, transactionTimeout: 4_000 });
+  }
+
+  it('does not pass the error of a running callback to the next transaction on the connection', async () => {
+    const [prisma, callback] = [await connectPrisma(), new Gate()];
+    const declined = prisma.transaction((tx) =>
+      onceInTransaction(tx, randomUUID(), () => callback.pass().then(() => Promise.reject(new Error('declined')))),
+    );
+    declined.catch(() => undefined);
+    try {
+      await callback.reached;
+      const paid = prisma.transaction((tx) => onceInTransaction(tx, randomUUID(), () => 'paid'));
+      expect(await paid).toEqual({ first: true, result: 'paid' });
+    } finally {
+      callback.open();
+      await expect(declined).rejects.toThrow('declined');
+      await prisma.close();
+    }
+  }, 20_000);
+
+  it('is named when it ends a transaction that waits for a lock', async () => {
+    const [prisma, holder, key] = [await connectPrisma(), await begin(), randomUUID()];
+    await lockInTransaction(holder, key);
+    const error = await prisma.transaction((tx) => lockInTransaction(tx, key)).catch((error: unknown) => error);
+    await Promise.all([holder.query('COMMIT'), prisma.close()]);
+    expect(error).toMatchObject({ code: LockErrorCode.Unavailable, detail: expect.stringContaining('$transaction()') });
+    expect(error).toMatchObject({ detail: expect.not.stringContaining('innodb_rollback_on_timeout') });
   });
 });
 

@@ -364,6 +364,31 @@ describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
   });
 });
 
+describe.each([
+  ['lockInTransaction()', (tx: pg.Client) => lockInTransaction(tx, 'k')],
+  ['onceInTransaction()', (tx: pg.Client) => onceInTransaction(tx, 'k', () => 1)],
+])('%s', (_, call) => {
+  it.each([
+    ['REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC', 'GRANT USAGE ON LANGUAGE plpgsql TO'],
+    ['DROP EXTENSION plpgsql CASCADE', 'CREATE EXTENSION plpgsql'],
+  ])('names the fix after %s', async (change, fix) => {
+    const tx = await begin();
+    const role = `r${randomUUID().replaceAll('-', '')}`;
+    await tx.query(`${change}; CREATE ROLE ${role}; SET LOCAL ROLE ${role}`);
+    const error = await call(tx).catch((error: unknown) => error);
+    await tx.query('ROLLBACK');
+    expect(error).toMatchObject({ code: LockErrorCode.Options, message: expect.stringContaining(fix) });
+    expect(error).toMatchObject({ message: expect.not.stringContaining('migration') });
+  });
+
+  it('reports an earlier statement that has aborted the transaction', async () => {
+    const tx = await begin();
+    await tx.query('SELECT 1 / 0').catch(() => undefined);
+    await expect(call(tx)).rejects.toMatchObject({ reason: 'aborted', transaction: 'aborted' });
+    await tx.query('ROLLBACK');
+  });
+});
+
 describe('the advisory lock', () => {
   it('appears under the documented numbers, and does not conflict with a single-key lock on the same 64 bits', async () => {
     const key = `order:${randomUUID()}`;

@@ -11,6 +11,8 @@ export interface Address {
   readonly schema?: string;
   /** The size of the pool. Default: 12. */
   readonly connections?: number;
+  /** Prisma only: the timeout of a transaction, in ms. Default: 20 s. */
+  readonly transactionTimeout?: number;
 }
 
 export type RunSql = (text: string) => Promise<Record<string, unknown>[]>;

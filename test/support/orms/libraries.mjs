@@ -160,7 +160,8 @@ async function onQueryRunner(address) {
 /** @param connect returns Prisma's adapter, and the options of a store */
 const onPrisma = (provider, connect) => async (address) => {
   const { adapter, storeOptions } = connect(address);
-  const prisma = new (prismaClient(provider))({ adapter, transactionOptions: { maxWait: 20_000, timeout: 20_000 } });
+  const transactionOptions = { maxWait: 20_000, timeout: address.transactionTimeout ?? 20_000 };
+  const prisma = new (prismaClient(provider))({ adapter, transactionOptions });
   return {
     db: prisma,
     storeOptions,
