@@ -182,7 +182,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     const isHandler = current !== undefined && idempotentMethodOf(current.context.getHandler()) === idempotent;
     const isRoute = isHandler && current.routeHandler !== undefined;
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
-    if (isRoute && current.hasEnded && !isInsideAnyHandler()) throw new RequestAbandoned();
+    if (isRoute && current.state !== 'active' && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
@@ -219,7 +219,10 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
 function unlessFailed(call: IdempotentCall, request: CurrentRequest): IdempotentCall {
   if (isEventHandler(request.context.getHandler())) return call;
   const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
-  return { ...call, execute: (lockTtl) => (request.hasFailed ? Promise.resolve(skipped()) : call.execute(lockTtl)) };
+  return {
+    ...call,
+    execute: (lockTtl) => (request.outcome === 'error' ? Promise.resolve(skipped()) : call.execute(lockTtl)),
+  };
 }
 
 /** Returns the execution context of a route, unless its handler is calling itself. */

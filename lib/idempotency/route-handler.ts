@@ -90,7 +90,7 @@ export async function runRequest(
   const last = takeTurn();
   lastAttempts.set(response, last);
   const attempt = await last;
-  attempt.delivered ||= !request.hasEnded;
+  attempt.delivered ||= request.state === 'active';
   return unwrap(attempt.execution);
 }
 
@@ -107,7 +107,7 @@ async function replayOrExecute(
   }
   if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
   // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
-  if (request.hasEnded || hasSentError(request.context)) {
+  if (request.state !== 'active' || hasSentError(request.context)) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await found.release();
     throw new RequestAbandoned();
@@ -129,7 +129,10 @@ async function executeAndRecord(
     const byHandler = isInsideHandler(response);
     // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
     // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
-    sent = byHandler || (!request.hasEnded && !isRetryableStatus(status)) ? { content, status, byHandler } : preempted;
+    sent =
+      byHandler || (request.state === 'active' && !isRetryableStatus(status))
+        ? { content, status, byHandler }
+        : preempted;
     return undefined;
   };
   observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
@@ -155,7 +158,7 @@ async function executeAndRecord(
   const attempt: Attempt = { execution, giveUp };
   onSent = (content, status) =>
     settleOnce(
-      request.hasEnded && !attempt.delivered
+      request.state !== 'active' && !attempt.delivered
         ? preempted
         : { content, status, byHandler: status === handlerStatus || isInsideHandler(response) },
     );

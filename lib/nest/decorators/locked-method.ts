@@ -55,7 +55,7 @@ interface LockedCall {
    *
    * @param unsubscribed cancels the wait
    */
-  withLock(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
+  run(body: () => unknown, unsubscribed?: AbortSignal): Promise<unknown>;
 }
 
 /** Resolves the keys of a call. Returns `undefined` if `condition` exempts the call from locking. */
@@ -81,27 +81,30 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
   const endless = locked.endless || (routeHandler !== undefined && isEndless(routeHandler));
   // The module's default does not cancel the wait of a service, whose handler may have done a part of its work.
   const cancelsWait = locked.abortOnDisconnect ?? (ref.abortOnDisconnect && scope !== undefined);
+
+  async function underLock(body: LockBody<unknown>, unsubscribed: AbortSignal | undefined): Promise<unknown> {
+    const runtime = ref.current ?? (await ref.started(callSite));
+    const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
+    const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
+    const options = optionsFor(locked, runtime, { self, args, context: request?.context });
+    let hasRun = false as boolean;
+    const watchedBody: LockBody<unknown> = (lock) => {
+      hasRun = true;
+      return request ? runWatched(locked, runtime, request, lock, body) : body(lock);
+    };
+    const result = await runtime.withLock(keys, options, watchedBody, { signal, bodySignal, endless });
+    const isSkipped = !hasRun && result === undefined;
+    return isSkipped && scope && request ? emptyResultOf(request.context) : result;
+  }
+
   return {
     isHandler: scope !== undefined,
     isCancellable: cancelsWait || endless,
     logUndelivered: (error) => logUndelivered(ref, callSite, error),
-    withLock(method, unsubscribed) {
-      const withLock = async (body: LockBody<unknown>): Promise<unknown> => {
-        const runtime = ref.current ?? (await ref.started(callSite));
-        const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
-        const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
-        const options = optionsFor(locked, runtime, { self, args, context: request?.context });
-        let hasRun = false as boolean;
-        const run: LockBody<unknown> = (lock) => {
-          hasRun = true;
-          return request ? runWatched(locked, runtime, request, lock, body) : body(lock);
-        };
-        const result = await runtime.withLock(keys, options, run, { signal, bodySignal, endless });
-        const isSkipped = !hasRun && result === undefined;
-        return isSkipped && scope && request ? emptyResultOf(request.context) : result;
-      };
-      return scope === undefined ? withLock(method) : scope.acquire(id, withLock, method);
-    },
+    run: (method, unsubscribed) =>
+      scope === undefined
+        ? underLock(method, unsubscribed)
+        : scope.acquire(id, (body) => underLock(body, unsubscribed), method),
   };
 }
 
@@ -148,10 +151,10 @@ function optionsFor(
 export function lockedPromise(locked: LockedMethod): Method {
   return async function (this: unknown, ...args: never[]): Promise<unknown> {
     const call = lockedCall(locked, this, args);
-    const run = () => locked.method.apply(this, args);
-    if (call === undefined) return await run();
-    if (call.isHandler) return await call.withLock(async () => bindStream(await run()));
-    return await call.withLock(locked.isShapeDeclared ? run : async () => refuseStream(await run(), locked.callSite));
+    const method = () => locked.method.apply(this, args);
+    if (call === undefined) return await method();
+    if (call.isHandler) return await call.run(async () => bindStream(await method()));
+    return await call.run(locked.isShapeDeclared ? method : async () => refuseStream(await method(), locked.callSite));
   };
 }
 
@@ -183,7 +186,7 @@ function refuseStream(result: unknown, callSite: string): unknown {
   );
 }
 
-/** The result of `withLock()` when the stream has run. It distinguishes that case from an `onContended` result. */
+/** The result of a call when the stream has run. It distinguishes that case from an `onContended` result. */
 const RAN = Symbol('ran');
 
 /**
@@ -196,8 +199,8 @@ const RAN = Symbol('ran');
 export function lockedObservable(locked: LockedMethod): Method {
   return function (this: unknown, ...args: never[]): Observable<unknown> {
     const call = lockedCall(locked, this, args);
-    const run = () => locked.method.apply(this, args) as Observable<unknown>;
-    if (call === undefined) return run();
+    const method = () => locked.method.apply(this, args) as Observable<unknown>;
+    if (call === undefined) return method();
     // For a handler, LockInterceptor has already waited for the step in flight when it unsubscribes.
     const endsAtOnce = locked.endless || call.isHandler;
     return new Observable((subscriber) => {
@@ -210,14 +213,14 @@ export function lockedObservable(locked: LockedMethod): Method {
             resolve(RAN);
             return;
           }
-          const subscription = run()
+          const subscription = method()
             .pipe(takeWhile((value) => emitter.next(value)))
             .subscribe({ error: reject, complete: () => emitter.onSourceCompleted() });
           // Runs on completion too.
           subscription.add(() => resolve(RAN));
           if (endsAtOnce) subscriber.add(subscription);
         });
-      call.withLock(body, unsubscribed.signal).then(
+      call.run(body, unsubscribed.signal).then(
         (result) => {
           emitter.flush();
           (result === RAN ? EMPTY : fallbackStream(result, call)).subscribe(subscriber);
@@ -281,9 +284,9 @@ function fallbackStream(result: unknown, { isHandler }: LockedCall): Observable<
 export function lockedAsyncIterable(locked: LockedMethod): Method {
   return async function* (this: unknown, ...args: never[]): AsyncGenerator {
     const call = lockedCall(locked, this, args);
-    const run = () => locked.method.apply(this, args) as AsyncIterable<unknown>;
+    const method = () => locked.method.apply(this, args) as AsyncIterable<unknown>;
     if (call === undefined) {
-      yield* run();
+      yield* method();
       return;
     }
     let finish!: () => void;
@@ -292,7 +295,7 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
     let inside: AsyncResource | undefined;
     let held!: Promise<unknown>;
     const fallback = await new Promise((resolve, reject) => {
-      held = call.withLock(async () => {
+      held = call.run(async () => {
         inside = new AsyncResource('LockedIteration');
         resolve(undefined);
         await finished;
@@ -306,7 +309,7 @@ export function lockedAsyncIterable(locked: LockedMethod): Method {
     }
     const resource = inside;
     try {
-      const iterator = resource.runInAsyncScope(() => run()[Symbol.asyncIterator]());
+      const iterator = resource.runInAsyncScope(() => method()[Symbol.asyncIterator]());
       yield* {
         [Symbol.asyncIterator]: () => ({
           next: (value: unknown) => resource.runInAsyncScope(() => iterator.next(value)),

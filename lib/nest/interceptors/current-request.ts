@@ -1,7 +1,9 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
-import { hasClientGivenUp, httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
+import { httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
+
+type Outcome = 'pending' | 'success' | 'error';
 
 const requests = new AsyncContext<CurrentRequest>();
 
@@ -11,8 +13,7 @@ const requests = new AsyncContext<CurrentRequest>();
  */
 export class CurrentRequest {
   #isAbandoned = false;
-  #isFinished = false;
-  #hasFailed = false;
+  #outcome: Outcome = 'pending';
   #controller: AbortController | undefined;
   #stopListening: (() => void) | undefined;
 
@@ -30,26 +31,21 @@ export class CurrentRequest {
     return httpResponseOf(this.context) && this.context.getHandler();
   }
 
-  /** Whether Nest or an interceptor has unsubscribed before the outcome, as on a disconnect or a timeout. */
-  get isAbandoned(): boolean {
-    return this.#isAbandoned || this.outer?.isAbandoned === true;
+  /**
+   * The state of this pass. The handler's outcome can become the response only while it is `active`.
+   *
+   * - `abandoned`: Nest or an interceptor has unsubscribed from this pass, or from one around it, before its outcome, as
+   *   on a disconnect or a timeout.
+   * - `finished`: the pass has delivered its outcome.
+   */
+  get state(): 'active' | 'abandoned' | 'finished' {
+    if (this.#isAbandoned || this.outer?.state === 'abandoned') return 'abandoned';
+    return this.#outcome === 'pending' ? 'active' : 'finished';
   }
 
-  /** Whether the outcome of the handler can no longer become the response. */
-  get hasEnded(): boolean {
-    return this.#isFinished || this.isAbandoned;
-  }
-
-  /** Whether the outermost interceptor has already ended with an error, such as a timeout. */
-  get hasFailed(): boolean {
-    return this.outer?.hasFailed ?? this.#hasFailed;
-  }
-
-  /** Whether the caller has stopped waiting for the result, as after a timeout or a disconnect. */
-  get hasLostCaller(): boolean {
-    if (this.#isAbandoned) return true;
-    if (this.outer !== undefined) return this.outer.hasLostCaller;
-    return this.#isFinished ? this.#hasFailed : hasClientGivenUp(this.context);
+  /** The outcome of the whole request, which is that of the outermost pass. A timeout makes it an `error`. */
+  get outcome(): Outcome {
+    return this.outer?.outcome ?? this.#outcome;
   }
 
   /**
@@ -60,8 +56,8 @@ export class CurrentRequest {
     if (this.#controller !== undefined) return this.#controller.signal;
     const { signal } = (this.#controller = new AbortController());
     const abort = (): void => this.#abort();
-    if (this.isAbandoned || isClientGone(this.context)) abort();
-    else if (!this.#isFinished)
+    if (this.state === 'abandoned' || isClientGone(this.context)) abort();
+    else if (this.state === 'active')
       this.#stopListening = this.outer
         ? onAbort(this.outer.watchDisconnect(), abort)
         : onClientGone(this.context, abort);
@@ -78,8 +74,7 @@ export class CurrentRequest {
   }
 
   finish(hasSucceeded: boolean): void {
-    this.#isFinished = true;
-    this.#hasFailed = !hasSucceeded;
+    this.#outcome = hasSucceeded ? 'success' : 'error';
     this.#stopListening?.();
   }
 

@@ -3,6 +3,7 @@ import type { Clock } from '../../core/contract/index.js';
 import { printable } from '../../utils/printable.js';
 import type { CurrentRequest } from './current-request.js';
 import { nameOf } from './handler-errors.js';
+import { hasClientGivenUp } from './transports.js';
 
 /** A request is polled, because no event reports every way in which it can lose its caller. */
 const POLLS_PER_LEASE = 10;
@@ -34,7 +35,7 @@ export async function warnIfHung<T>(holder: Holder, work: () => T | Promise<T>):
       'The key stays locked until the method ends. If the method can hang, put a timeout inside it: an interceptor cannot stop it.';
     logger.warn(printable(line));
   };
-  const next = () => (request.hasLostCaller ? clock.after(ttl, warn) : clock.after(ttl / POLLS_PER_LEASE, poll));
+  const next = () => (hasLostCaller(request) ? clock.after(ttl, warn) : clock.after(ttl / POLLS_PER_LEASE, poll));
   const poll = (): void => void (timer = next());
   let timer = next();
   try {
@@ -42,4 +43,9 @@ export async function warnIfHung<T>(holder: Holder, work: () => T | Promise<T>):
   } finally {
     timer.cancel();
   }
+}
+
+/** Whether the caller has stopped waiting for the result, as after a timeout or a disconnect. */
+function hasLostCaller({ state, outcome, context }: CurrentRequest): boolean {
+  return state === 'abandoned' || outcome === 'error' || (outcome === 'pending' && hasClientGivenUp(context));
 }

@@ -72,15 +72,15 @@ export class LockScope {
   /**
    * Runs the handler under one of its locks. Settles as soon as the handler has, while the scope keeps the lock.
    *
-   * @param withLock runs a callback under that lock, with the keys that the handler's arguments give
+   * @param underLock runs a callback under that lock, with the keys that the handler's arguments give
    */
   acquire(
     lockId: symbol,
-    withLock: (body: LockBody<unknown>) => Promise<unknown>,
+    underLock: (body: LockBody<unknown>) => Promise<unknown>,
     handler: () => unknown,
   ): Promise<unknown> {
     return this.hold(lockId, (deliver) =>
-      withLock(async (lock) => {
+      underLock(async (lock) => {
         const outcome = attempt(() => Promise.resolve(handler()));
         await outcome.catch(ignore);
         // With `onLost: 'throw'`, the call must fail now, while an interceptor can still roll back.

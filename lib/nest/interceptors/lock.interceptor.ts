@@ -57,7 +57,7 @@ function handle(
   subscriber: Subscriber<unknown>,
 ): void {
   const outer = outerPass(interceptor, context);
-  if (outer?.scope.hasLocks && outer.scope.hasInner && outer.request.isAbandoned) {
+  if (outer?.scope.hasLocks && outer.scope.hasInner && outer.request.state === 'abandoned') {
     // This is a retry after a disconnect or a timeout. Without a lock, the unsubscription would have prevented it, but
     // the relay has kept the retrying interceptor subscribed.
     const error = new Error('it was not retried, because its caller had gone');
@@ -76,7 +76,7 @@ function handle(
       return scope.close(hasSucceeded);
     },
     mapError: (error) =>
-      outer === undefined && !request.isAbandoned ? exceptionFor(interceptor, context, error) : error,
+      outer === undefined && request.state !== 'abandoned' ? exceptionFor(interceptor, context, error) : error,
     onUndelivered: (error) => logUndelivered(interceptor, nameOf(context), error),
   });
 
@@ -101,6 +101,6 @@ function outerPass(interceptor: LockInterceptor, context: ExecutionContext): Pas
     : (Object.getOwnPropertyDescriptor(context, LATEST_PASS)?.value as Pass | undefined);
   // A retry takes the place of the earlier pass, even if it starts in the async context of that pass.
   for (let pass = nearest; pass !== undefined; pass = pass.outer)
-    if (pass.interceptor === interceptor && (pass.request.hasEnded || !isCurrent)) return pass.outer;
+    if (pass.interceptor === interceptor && (pass.request.state !== 'active' || !isCurrent)) return pass.outer;
   return nearest;
 }
