@@ -6,6 +6,9 @@ import {
   HOST_METADATA,
   INTERCEPTORS_METADATA,
   PATH_METADATA,
+  REDIRECT_METADATA,
+  RENDER_METADATA,
+  RESPONSE_PASSTHROUGH_METADATA,
   ROUTE_ARGS_METADATA,
   SSE_METADATA,
   VERSION_METADATA,
@@ -109,7 +112,7 @@ export function refuseGrpcStream(handler: object, callSite: string): void {
   }
 }
 
-// Routes, for `@Idempotent()`
+// Routes
 
 /** The path in the request that each parameter of a route handler receives, by position. */
 export type RouteParameters = ReadonlyMap<number, readonly string[]>;
@@ -122,6 +125,9 @@ const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
   5: ['params'],
   6: ['headers'],
 };
+
+/** The `RouteParamtypes` of `@Res()` and `@Next()`. */
+const RESPONSE_TYPES = ['1', '2'];
 
 /** Whether Nest calls a method as the handler of an HTTP route. */
 export function isRouteHandler(method: object): boolean {
@@ -136,16 +142,34 @@ export function routeConstraints(type: object, handler: object): unknown[] {
 }
 
 /** Reads the parameter decorators of a route handler. Other transports use the same metadata with other meanings. */
-export function routeParameters(type: object, method: string): RouteParameters {
-  const metadata = (Reflect.getMetadata(ROUTE_ARGS_METADATA, type, method) ?? {}) as Readonly<
+function parameterDecorators(controller: object, method: string | symbol) {
+  const metadata = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, method) ?? {}) as Readonly<
     Record<string, { readonly index: number; readonly data?: unknown }>
   >;
+  return Object.entries(metadata).map(([id, parameter]) => ({ ...parameter, type: id.split(':')[0] as string }));
+}
+
+/** Returns the parameters of a route handler that receive the request, or a part of it. */
+export function routeParameters(controller: object, method: string): RouteParameters {
   return new Map(
-    Object.entries(metadata).flatMap(([id, { index, data }]) => {
-      const path = REQUEST_PATHS[id.split(':')[0] as string];
+    parameterDecorators(controller, method).flatMap(({ type, index, data }) => {
+      const path = REQUEST_PATHS[type];
       return path ? [[index, typeof data === 'string' ? [...path, data] : path] as const] : [];
     }),
   );
+}
+
+/**
+ * Returns the position of the first `@Res()` or `@Next()` of a route handler, or `undefined` if Nest sends the
+ * response. It does so despite them with `passthrough`, `@Render()`, `@Redirect()` and `@Sse()`.
+ */
+export function responseParameter(context: ExecutionContext, method: string | symbol): number | undefined {
+  const [controller, handler] = [context.getClass(), context.getHandler()];
+  const isSentByNest =
+    Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, method) === true ||
+    [RENDER_METADATA, REDIRECT_METADATA, SSE_METADATA].some((key) => Reflect.hasMetadata(key, handler));
+  const found = parameterDecorators(controller, method).filter(({ type }) => RESPONSE_TYPES.includes(type));
+  return isSentByNest || found.length === 0 ? undefined : Math.min(...found.map(({ index }) => index));
 }
 
 /**

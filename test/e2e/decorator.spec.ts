@@ -6,7 +6,7 @@ import { Observable, firstValueFrom, interval, lastValueFrom, map, of, range, ta
 import { DistributedLock, LockKey, LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse } from '../support/time.js';
+import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -286,6 +286,43 @@ describe('@DistributedLock on a service', () => {
     await expect(plain.throw(new Error('from outside'))).rejects.toThrow('from outside');
     expect(await held()).toBe(false);
   });
+
+  it('ends an endless iteration at return(), and lets any other finish its step under the lock', async () => {
+    const gate = new Gate();
+    async function* slowly(): AsyncGenerator<string> {
+      await gate.pass();
+      yield 'late';
+    }
+    @Injectable()
+    class Service {
+      @DistributedLock('feed', { endless: true })
+      async *feed(): AsyncGenerator<string> {
+        yield* slowly();
+      }
+      @DistributedLock('rows')
+      async *rows(): AsyncGenerator<string> {
+        yield* slowly();
+      }
+    }
+    const { it: service, locks } = await start(Service);
+    const held = async () => (await locks.list()).map(({ key }) => key).sort();
+    const leave = (iterator: AsyncGenerator<string>, step: Promise<unknown>) => Promise.all([step, iterator.return(0)]);
+    const [feed, queuedFeed, rows] = [service.feed(), service.feed(), service.rows()];
+    const steps = [feed.next(), queuedFeed.next(), rows.next()] as const;
+    await until(async () => (await held()).length === 2);
+
+    const ended = [
+      { done: true, value: undefined },
+      { done: true, value: 0 },
+    ];
+    const leavingRows = leave(rows, steps[2]);
+    expect(await leave(queuedFeed, steps[1])).toEqual(ended);
+    expect(await leave(feed, steps[0])).toEqual(ended);
+    expect(await held()).toEqual(['rows']);
+    gate.open();
+    expect(await leavingRows).toEqual([{ done: false, value: 'late' }, ended[1]]);
+    expect(await held()).toEqual([]);
+  }, 20_000);
 
   it('runs a lazy query that starts at then() under the lock, as withLock() does', async () => {
     const query = () =>

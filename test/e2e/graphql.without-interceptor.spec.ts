@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import type { INestApplication } from '@nestjs/common';
 import {
@@ -13,11 +13,17 @@ import {
   Field,
 } from '@nestjs/graphql';
 import { Test } from '@nestjs/testing';
+import { EventEmitter, on } from 'node:events';
 import { graphql, parse, subscribe, type ExecutionResult } from 'graphql';
+import { createClient } from 'graphql-ws';
+import { WebSocket } from 'ws';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { nextTurn } from '../support/time.js';
+import { nextTurn, until } from '../support/time.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
+import { listen } from '../support/nest/platforms.js';
+
+const market = new EventEmitter();
 
 @ObjectType()
 class Clock {
@@ -46,13 +52,40 @@ class Ticks {
       await nextTurn();
     }
   }
+
+  /** Like the iterator of a PubSub, it unsubscribes as soon as it is closed. */
+  @Subscription(() => Int, { resolve: ([price]: number[]) => price })
+  @DistributedLock('prices', { endless: true, returns: 'asyncIterable' })
+  published(): AsyncIterable<unknown> {
+    return on(market, 'price');
+  }
+
+  @Subscription(() => Int, { resolve: ([price]: number[]) => price })
+  @DistributedLock('prices', { endless: true })
+  async *generated(): AsyncGenerator {
+    yield* on(market, 'price');
+  }
+
+  @Subscription(() => Int, { resolve: ([price]: number[]) => price })
+  @DistributedLock('prices', { endless: true })
+  @DistributedLock('market', { endless: true })
+  async *stacked(): AsyncGenerator {
+    yield* on(market, 'price');
+  }
 }
 
 let app: INestApplication;
 
 beforeEach(async () => {
   const module = await Test.createTestingModule({
-    imports: [lockModule(), GraphQLModule.forRoot<ApolloDriverConfig>({ driver: ApolloDriver, autoSchemaFile: true })],
+    imports: [
+      lockModule(),
+      GraphQLModule.forRoot<ApolloDriverConfig>({
+        driver: ApolloDriver,
+        autoSchemaFile: true,
+        subscriptions: { 'graphql-ws': true },
+      }),
+    ],
     providers: [Ticks],
   })
     .setLogger(silent)
@@ -95,4 +128,40 @@ it('holds the lock of a subscription from its first value to its end', async () 
 
   await using _held = await app.get(LockService).acquire('ticks');
   await expect((await ask()).next()).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+});
+
+describe.each(['published', 'generated', 'stacked'])('the endless subscription "%s"', (name) => {
+  let url: string;
+  beforeEach(async () => void (url = await listen(app)));
+  afterEach(() => void market.removeAllListeners());
+
+  function connect() {
+    const client = createClient({ url: `${url.replace('http', 'ws')}/graphql`, webSocketImpl: WebSocket });
+    const results = client.iterate({ query: `subscription { price: ${name} }` });
+    return { results, leave: () => client.dispose() };
+  }
+
+  it('releases its lock when its client leaves while it is idle', async () => {
+    for (const price of [1, 2]) {
+      market.removeAllListeners();
+      const { results, leave } = connect();
+      await until(() => market.listenerCount('price') === 1);
+      market.emit('price', price);
+      expect((await results.next()).value).toEqual({ data: { price } });
+      await leave();
+      await until(async () => (await app.get(LockService).list()).length === 0, 5_000);
+      // A generator cannot be closed before its next value, with or without a lock.
+      if (name !== 'published') market.emit('price', 0);
+      await until(() => market.listenerCount('price') === 0);
+    }
+  });
+
+  it('stops waiting when its client leaves', async () => {
+    const { waiting } = keysOf(app);
+    await using _held = await app.get(LockService).acquire('prices');
+    const { leave } = connect();
+    await until(async () => (await waiting('prices')) === 1);
+    await leave();
+    await until(async () => (await waiting('prices')) === 0, 5_000);
+  });
 });

@@ -30,7 +30,7 @@ export interface DistributedLockOptions<
    *
    * A function also receives the method's arguments, and the instance as `this`. Its result replaces the method's, and
    * may be a value or have the method's return type. A handler that is skipped responds without content, whatever its
-   * return type.
+   * return type. On a route with `@Res()`, a function that declares that parameter must send the response.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**
@@ -51,9 +51,9 @@ export interface DistributedLockOptions<
    */
   readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
-   * Whether the returned Observable is a feed that ends only when its subscriber leaves. That then cancels the wait or
-   * releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is held until the work in
-   * flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
+   * Whether the returned Observable or async iterable is a feed that ends only when its subscriber leaves. That then
+   * cancels the wait or releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is
+   * held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
    */
   readonly endless?: boolean;
 }
@@ -177,6 +177,7 @@ function lockedBy(key: KeySource, options: object) {
     const locked = LOCKED[shape]({
       id,
       callSite,
+      name,
       method: probe.passingOnTo(method),
       probe,
       condition,

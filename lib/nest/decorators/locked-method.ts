@@ -5,13 +5,15 @@ import type { Lock, LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { boundTo, endingWith, isAsyncIterable } from '../../utils/async-iterables.js';
 import { show } from '../../utils/show.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../interceptors/current-request.js';
 import { badRequestFor, logRefusal, logUndelivered } from '../interceptors/handler-errors.js';
 import { warnIfHung } from '../interceptors/hung-holder.js';
 import { LockScope } from '../interceptors/lock-scope.js';
-import { emptyResultOf } from '../interceptors/transports.js';
+import { emptyResultOf, sendResult } from '../interceptors/transports.js';
 import { isEndless } from '../lock-metadata.js';
+import { responseParameter } from '../nest-internals.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import { streamShapeOf, type Method } from '../method-decorator.js';
@@ -29,6 +31,7 @@ export interface ContendedCall extends ContendedInfo {
 interface LockedMethod {
   readonly id: symbol;
   readonly callSite: string;
+  readonly name: string | symbol;
   readonly method: Method;
   readonly probe: BodyProbe;
   readonly keysOf: ResolveKeys;
@@ -93,8 +96,9 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
       return request ? runWatched(locked, runtime, request, lock, body) : body(lock);
     };
     const result = await runtime.withLock(keys, options, watchedBody, { signal, bodySignal, endless });
-    const isSkipped = !hasRun && result === undefined;
-    return isSkipped && scope && request ? emptyResultOf(request.context) : result;
+    if (hasRun || scope === undefined || request === undefined) return result;
+    if (routeHandler !== undefined) respondIfManual(locked, runtime, request, result);
+    return result === undefined ? emptyResultOf(request.context) : result;
   }
 
   return {
@@ -131,16 +135,33 @@ function anyOf(first: AbortSignal | undefined, second: AbortSignal | undefined):
   return first && second ? AbortSignal.any([first, second]) : (first ?? second);
 }
 
+/** Returns the `onContended` function of the method, or else that of the module. */
+function fallbackOf({ onContended, options }: LockedMethod, { defaults }: LockRuntime): LockedMethod['onContended'] {
+  const action = onContended ?? options.onContended ?? defaults.onContended;
+  return typeof action === 'function' ? action : undefined;
+}
+
+/**
+ * Responds for a contended route that has `@Res()` or `@Next()`, whose result Nest ignores. An `onContended` function
+ * that declares that parameter responds by itself, like the handler, and may do so after it has returned.
+ */
+function respondIfManual(locked: LockedMethod, runtime: LockRuntime, request: CurrentRequest, result: unknown): void {
+  const position = responseParameter(request.context, locked.name);
+  if (position === undefined || request.state !== 'active') return;
+  // Its first parameter precedes those of the method.
+  const declared = (fallbackOf(locked, runtime)?.length ?? 0) - 1;
+  if (position >= declared) sendResult(request.context, result);
+}
+
 /** Returns the method's options, with an `onContended` function bound to the instance, context and arguments. */
 function optionsFor(
   locked: LockedMethod,
-  { defaults }: LockRuntime,
+  runtime: LockRuntime,
   { self, args, context }: Pick<ContendedCall, 'context'> & { readonly self: unknown; readonly args: readonly never[] },
 ): LockOptions {
   const { options } = locked;
-  const fallback: LockedMethod['onContended'] | string =
-    locked.onContended ?? options.onContended ?? defaults.onContended;
-  if (typeof fallback !== 'function') return options;
+  const fallback = fallbackOf(locked, runtime);
+  if (fallback === undefined) return options;
   return {
     ...options,
     onContended: (info: ContendedInfo): unknown => fallback.call(self, { ...info, context }, ...args),
@@ -280,56 +301,59 @@ function fallbackStream(result: unknown, { isHandler }: LockedCall): Observable<
 
 /**
  * Wraps a method so that it acquires the lock when the first value is requested, and holds it until the iteration ends.
+ *
+ * A generator queues `return()` behind a pending `next()`, which may never settle for an idle feed. The consumer's call
+ * is therefore also reported at once, as the counterpart of an unsubscription.
  */
 export function lockedAsyncIterable(locked: LockedMethod): Method {
-  return async function* (this: unknown, ...args: never[]): AsyncGenerator {
-    const call = lockedCall(locked, this, args);
-    const method = () => locked.method.apply(this, args) as AsyncIterable<unknown>;
-    if (call === undefined) {
-      yield* method();
-      return;
-    }
-    let finish!: () => void;
-    const finished = new Promise<void>((resolve) => (finish = resolve));
-    // The async context of the lock. The iterator runs in it, so that nested calls see the lock in their call chain.
-    let inside: AsyncResource | undefined;
-    let held!: Promise<unknown>;
-    const fallback = await new Promise((resolve, reject) => {
-      held = call.run(async () => {
-        inside = new AsyncResource('LockedIteration');
-        resolve(undefined);
-        await finished;
-      });
-      held.then(resolve, reject);
-    });
-    if (inside === undefined) {
-      if (isAsyncIterable(fallback)) yield* fallback;
-      else if (fallback !== undefined) yield fallback;
-      return;
-    }
-    const resource = inside;
-    try {
-      const iterator = resource.runInAsyncScope(() => method()[Symbol.asyncIterator]());
-      yield* {
-        [Symbol.asyncIterator]: () => ({
-          next: (value: unknown) => resource.runInAsyncScope(() => iterator.next(value)),
-          return: (value?: unknown) =>
-            resource.runInAsyncScope(async () => (await iterator.return?.(value)) ?? { done: true, value }),
-          throw: (error: unknown) =>
-            resource.runInAsyncScope(async () => {
-              if (iterator.throw) return iterator.throw(error);
-              await iterator.return?.();
-              throw error;
-            }),
-        }),
-      };
-    } finally {
-      finish();
-      await held;
-    }
+  const wrapper: Method = function (...args) {
+    const unsubscribed = new AbortController();
+    const generator = iterate(locked, this, args, unsubscribed.signal);
+    const queueReturn = generator.return.bind(generator);
+    generator.return = (value) => {
+      unsubscribed.abort(new RequestAbandoned('the subscriber has left'));
+      return queueReturn(value);
+    };
+    return generator;
   };
+  // Other decorators must recognize it as an async generator function.
+  return Object.setPrototypeOf(wrapper, Reflect.getPrototypeOf(iterate)) as Method;
 }
 
-function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
-  return Symbol.asyncIterator in Object(value);
+async function* iterate(locked: LockedMethod, self: unknown, args: never[], unsubscribed: AbortSignal): AsyncGenerator {
+  const call = lockedCall(locked, self, args);
+  const method = () => locked.method.apply(self, args) as AsyncIterable<unknown>;
+  const forward = (values: AsyncIterable<unknown>) =>
+    locked.endless
+      ? endingWith(unsubscribed, values, (error) => logUndelivered(locked, locked.callSite, error))
+      : values;
+  if (call === undefined) {
+    yield* forward(method());
+    return;
+  }
+  let finish!: () => void;
+  const finished = new Promise<void>((resolve) => (finish = resolve));
+  // The async context of the lock. The iterator runs in it, so that nested calls see the lock in their call chain.
+  let inside: AsyncResource | undefined;
+  let held!: Promise<unknown>;
+  const fallback = await new Promise((resolve, reject) => {
+    const body = async (): Promise<void> => {
+      inside = new AsyncResource('LockedIteration');
+      resolve(undefined);
+      await finished;
+    };
+    held = call.run(body, call.isCancellable ? unsubscribed : undefined);
+    held.then(resolve, (error: unknown) => (error === unsubscribed.reason ? resolve(undefined) : reject(error)));
+  });
+  if (inside === undefined) {
+    if (isAsyncIterable(fallback)) yield* forward(fallback);
+    else if (fallback !== undefined) yield fallback;
+    return;
+  }
+  try {
+    yield* forward(boundTo(inside, method));
+  } finally {
+    finish();
+    await held;
+  }
 }

@@ -52,6 +52,14 @@ export function emptyResultOf(context: ExecutionContext): unknown {
   return isSseHandler(context.getHandler()) ? EMPTY : undefined;
 }
 
+/** Sends a result as the response of an HTTP route, as Nest would, unless a response has begun. */
+export function sendResult(context: ExecutionContext, result: unknown): void {
+  if (httpResponseOf(context)?.headersSent !== false) return;
+  // Express 4 would take a number for the status.
+  const body = typeof result === 'number' ? String(result) : (result ?? undefined);
+  context.getArgByIndex<{ send(body: unknown): unknown }>(1).send(body);
+}
+
 /** Returns the call of `@grpc/grpc-js`, or `undefined` on any other transport. */
 function grpcCallOf(context: ExecutionContext): (EventEmitter & { readonly cancelled: boolean }) | undefined {
   return context.getType() === 'rpc' && isGrpcHandler(context.getHandler()) ? context.getArgByIndex(2) : undefined;

@@ -1,0 +1,56 @@
+import type { AsyncResource } from 'node:async_hooks';
+import { unlessAborted } from './cancellation.js';
+
+export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
+  return Symbol.asyncIterator in Object(value);
+}
+
+/** Returns an iterable whose source is created, and runs every step, in the async context of `resource`. */
+export function boundTo(resource: AsyncResource, source: () => AsyncIterable<unknown>): AsyncIterable<unknown> {
+  const iterator = resource.runInAsyncScope(() => source()[Symbol.asyncIterator]());
+  return {
+    [Symbol.asyncIterator]: () => ({
+      next: (value: unknown) => resource.runInAsyncScope(() => iterator.next(value)),
+      return: (value?: unknown) => resource.runInAsyncScope(() => returnFrom(iterator, value)),
+      throw: (error: unknown) => resource.runInAsyncScope(() => throwInto(iterator, error)),
+    }),
+  };
+}
+
+/**
+ * Returns an iterable that ends as soon as `signal` aborts, without waiting for the next value of its source.
+ *
+ * @param onLateError receives an error of the source after that
+ */
+export function endingWith(
+  signal: AbortSignal,
+  source: AsyncIterable<unknown>,
+  onLateError: (error: unknown) => void,
+): AsyncIterable<unknown> {
+  const iterator = source[Symbol.asyncIterator]();
+  async function next(value: unknown): Promise<IteratorResult<unknown>> {
+    const step = signal.aborted ? undefined : iterator.next(value);
+    await unlessAborted(Promise.resolve(step), signal).catch(() => undefined);
+    if (step !== undefined && !signal.aborted) return step;
+    // Not awaited, because a generator queues return() behind its step.
+    Promise.all([step, returnFrom(iterator)]).catch(onLateError);
+    return { done: true, value: undefined };
+  }
+  return {
+    [Symbol.asyncIterator]: () => ({
+      next,
+      return: (value?: unknown) => returnFrom(iterator, value),
+      throw: (error: unknown) => throwInto(iterator, error),
+    }),
+  };
+}
+
+async function returnFrom(iterator: AsyncIterator<unknown>, value?: unknown): Promise<IteratorResult<unknown>> {
+  return (await iterator.return?.(value)) ?? { done: true, value };
+}
+
+async function throwInto(iterator: AsyncIterator<unknown>, error: unknown): Promise<IteratorResult<unknown>> {
+  if (iterator.throw) return iterator.throw(error);
+  await iterator.return?.();
+  throw error;
+}
