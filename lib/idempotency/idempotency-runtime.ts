@@ -8,6 +8,7 @@ import { optionError } from '../core/options/index.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { attempt } from '../utils/attempt.js';
+import { deferErrors } from '../utils/deferred-errors.js';
 import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
@@ -25,6 +26,7 @@ import { outageReporter } from './outage-reporter.js';
 import {
   notReplayable,
   replay,
+  resultOf,
   toStored,
   unwrap,
   type Execution,
@@ -104,22 +106,30 @@ export class IdempotencyRuntime {
    * @param deliver for a handler: passes the outcome through its interceptors, which can still fail the call
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
-    const { key, options, callSite } = call;
     const found = await this.acquire(call);
-    if (found.kind !== 'acquired') return replay(key, found, options);
-
+    if (found.kind !== 'acquired') return replay(call.key, found, call.options);
     const execution = await found.execute();
+    return deferErrors(resultOf(execution), this.settle(call, found, execution, deliver));
+  }
+
+  /** Records an execution or frees its key, and returns what the caller receives. */
+  private async settle(
+    { key, options, callSite }: IdempotentCall,
+    acquisition: Acquisition,
+    execution: Execution,
+    deliver: Deliver | undefined,
+  ): Promise<unknown> {
     const { state, outcome } = execution;
-    const isRecorded = state !== 'skipped' && found.shouldRecord(outcome, state === 'completed');
+    const isRecorded = state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed');
     // Encoded now, because an interceptor may modify the result.
-    const content = isRecorded ? found.encode(await toStored(execution, options, callSite)) : undefined;
+    const content = isRecorded ? acquisition.encode(await toStored(execution, options, callSite)) : undefined;
     const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));
     if (content === undefined) {
-      await found.release();
+      await acquisition.release();
       return unwrap(execution);
     }
     const failedLater = hasSucceeded === false && 'result' in outcome;
-    const winner = await found.record(failedLater ? found.encode(FAILED_LATER) : content);
+    const winner = await acquisition.record(failedLater ? acquisition.encode(FAILED_LATER) : content);
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 

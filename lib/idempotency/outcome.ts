@@ -72,6 +72,11 @@ export function unwrap({ outcome }: Execution): unknown {
   return outcome.result;
 }
 
+/** Returns the result of an execution, or `undefined` if it has failed. */
+export function resultOf({ outcome }: Execution): unknown {
+  return 'result' in outcome ? outcome.result : undefined;
+}
+
 /** Converts a result, or an error that `storeIf` has selected, for its record. Never rejects. */
 export async function toStored({ outcome }: Execution, codec: ResultCodec, callSite: string): Promise<StoredOutcome> {
   if ('error' in outcome) {

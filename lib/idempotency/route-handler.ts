@@ -4,6 +4,7 @@ import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
 import { hasSentError } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
+import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
@@ -11,6 +12,7 @@ import {
   execute,
   notReplayable,
   replay,
+  resultOf,
   unwrap,
   type Execution,
   type NotReplayable,
@@ -143,7 +145,7 @@ async function executeAndRecord(
     // An error thrown after the handler has sent its whole response does not change what the client received.
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
-    await settle(call, acquisition, final, sent);
+    await deferErrors(resultOf(final), settle(call, acquisition, final, sent));
     return { execution: final };
   }
 

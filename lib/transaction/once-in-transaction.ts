@@ -27,6 +27,7 @@ import type { Row } from '../sql/tables/declaration.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
+import { deferErrors } from '../utils/deferred-errors.js';
 import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
@@ -233,6 +234,11 @@ async function replayOrRun<T>(
   const found = await record.read();
   if (found !== undefined) return replay(found, key, codec);
   const result = await body();
+  await deferErrors(result, store(record, key, result, codec));
+  return { first: true, result };
+}
+
+async function store<T>(record: OnceRecord, key: string, result: T, codec: ResultCodec<T>): Promise<void> {
   let stored = NOT_REPLAYABLE;
   try {
     const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result, key);
@@ -241,7 +247,6 @@ async function replayOrRun<T>(
     // Also after an error, because the caller may catch it and commit the effect.
     await record.write(stored);
   }
-  return { first: true, result };
 }
 
 /** The kinds of result that a warning has named, such as `an instance of Order`. */

@@ -29,12 +29,28 @@ import { Test } from '@nestjs/testing';
 import * as Sentry from '@sentry/nestjs';
 import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
 import { Queue, type Job } from 'bullmq';
+import { EventEmitter } from 'node:events';
+import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
-import { catchError, defer, finalize, lastValueFrom, NEVER, startWith, throwError, toArray, Observable } from 'rxjs';
+import { finished } from 'node:stream/promises';
+import {
+  catchError,
+  defer,
+  finalize,
+  lastValueFrom,
+  map,
+  NEVER,
+  startWith,
+  throwError,
+  toArray,
+  Observable,
+} from 'rxjs';
 import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
@@ -61,6 +77,39 @@ const OUTCOMES: Record<string, () => unknown> = {
   'lookalike-contended': () =>
     Promise.reject(Object.assign(new Error('mine'), { code: 'LOCK_CONTENDED', retryAfter: 9 })),
 };
+
+const missingFile = () => createReadStream('missing.pdf');
+
+/** Resolves to the code of the next error of an emitter. Unlike `finished()`, it relies on the event. */
+const errorOf = (emitter: EventEmitter): Promise<unknown> =>
+  new Promise((resolve) => emitter.on('error', ({ code }: { code: string }) => resolve(code)));
+
+const failing = <T>(create: () => T, consume: (result: T) => Promise<unknown>) => ({
+  create,
+  consume: (result: unknown) => consume(result as T).catch(({ code }: { code: string }) => code),
+});
+
+/** Results that fail just after they were returned, each with a caller that handles the failure. */
+const FAILING_RESULTS = {
+  stream: failing(missingFile, errorOf),
+  'stream that is read': failing(missingFile, (stream) => stream.toArray()),
+  'stream that is awaited': failing(missingFile, (stream) => finished(stream, { cleanup: true })),
+  'stream with a listener': failing(() => missingFile().once('error', () => undefined), errorOf),
+  property: failing(
+    () => ({ name: 'report', stream: missingFile() }),
+    ({ stream }) => errorOf(stream),
+  ),
+  list: failing(
+    () => ({ files: [{ stream: missingFile() }] }),
+    ({ files }) => errorOf(files[0]!.stream),
+  ),
+  emitter: failing(() => {
+    const emitter = new EventEmitter();
+    setImmediate(() => emitter.emit('error', Object.assign(new Error('gone'), { code: 'ENOENT' })));
+    return emitter;
+  }, errorOf),
+};
+type FailingResult = keyof typeof FAILING_RESULTS;
 
 @Catch(OrderError)
 class OrderFilter {
@@ -139,6 +188,21 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
     async export(): Promise<Readable> {
       return Readable.from(['a', 'b']);
     }
+
+    @Locked('open')
+    async open(kind: FailingResult): Promise<unknown> {
+      return FAILING_RESULTS[kind].create();
+    }
+
+    @Locked('outer')
+    async openNested(kind: FailingResult): Promise<unknown> {
+      return this.open(kind);
+    }
+
+    @Locked('open')
+    openLazily(kind: FailingResult): Observable<unknown> {
+      return defer(async () => FAILING_RESULTS[kind].create());
+    }
   }
 
   @Controller()
@@ -184,6 +248,23 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
     async export(): Promise<unknown> {
       return (await this.orders.export()).toArray();
     }
+
+    @Get('download/handler')
+    @Locked('download')
+    async download(): Promise<Readable> {
+      return missingFile();
+    }
+
+    @Get('download/stream')
+    @Locked('download')
+    downloadLazily(): Observable<Readable> {
+      return defer(async () => missingFile());
+    }
+
+    @Get('download/intercepted')
+    @Locked('download')
+    @UseInterceptors({ intercept: (_, next) => next.handle().pipe(map(missingFile)) } satisfies NestInterceptor)
+    async downloadInInterceptor(): Promise<void> {}
 
     @Get('missing-key')
     missingKey(): Promise<unknown> {
@@ -283,7 +364,7 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
   };
 }
 
-describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
+describe.each(platforms.slice(0, 2))('an application on %s', (name, platform) => {
   /** Runs a scenario on both applications, requires the same observations, and returns the scenario's result. */
   async function compare<T>(scenario: (application: Application) => Promise<T>, setup?: Setup): Promise<T> {
     const observe = async (isLocked: boolean) => {
@@ -385,6 +466,38 @@ describe.each(platforms.slice(0, 2))('an application on %s', (_, platform) => {
   });
 
   if (hasServer('redis')) {
+    describe('with a store that is 10 ms away', () => {
+      let proxy: TcpProxy;
+      beforeAll(async () => void (proxy = Object.assign(await TcpProxy.start(redis!.port), { roundTrip: 10 })));
+      afterAll(() => proxy.stop());
+      const remote = (): Setup => ({
+        lockOptions: { store: redisStore({ url: `redis://:${PASSWORD}@127.0.0.1:${proxy.port}` }) },
+      });
+
+      it.each(Object.keys(FAILING_RESULTS) as FailingResult[])('handles the error of a returned %s', async (kind) => {
+        const { consume } = FAILING_RESULTS[kind];
+        const codes = await compare(
+          async ({ orders }) => [
+            await consume(await orders.open(kind)),
+            await consume(await orders.openNested(kind)),
+            await consume(await lastValueFrom(orders.openLazily(kind))),
+          ],
+          remote(),
+        );
+        expect(codes).toEqual(['ENOENT', 'ENOENT', 'ENOENT']);
+      });
+
+      // Express sends only a StreamableFile, which test/package/consumers/downloads.mjs tests on each version of Nest.
+      if (name === 'Fastify')
+        it.each(['handler', 'stream', 'intercepted'])(
+          'fails the same download of a missing file on /%s',
+          async (route) => {
+            const response = await compare(({ http }) => http(`download/${route}`), remote());
+            expect(response).toMatchObject({ status: 500 });
+          },
+        );
+    });
+
     it('completes and fails the same jobs', async () => {
       const results = await compare(
         ({ queue }) =>

@@ -64,6 +64,7 @@ describe.each(COVERING_PAIRS)('Nest $nest on Node $node', (pair) => {
     ['a store serves @nestjs/locks', ['nestjs-locks.mjs']],
     ['an idempotent route replays its response', ['idempotency.mjs']],
     ['handlers get lock errors and cover their interceptors, with no prototype modified', ['handlers.mjs']],
+    ['a route responds if its file fails during the release, or if it has @Res() and is skipped', ['downloads.mjs']],
     ['locks are granted in every shutdown hook', ['shutdown.mjs']],
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],

@@ -1,5 +1,6 @@
 import { AsyncContext } from '../../utils/async-context.js';
 import { keepAliveUntil } from '../../utils/clock.js';
+import { deferErrors } from '../../utils/deferred-errors.js';
 import { Fifo } from '../../utils/fifo.js';
 import { KeyMap } from '../../utils/key-map.js';
 import { WaitGroup } from '../../utils/wait-group.js';
@@ -164,14 +165,14 @@ export class LockEngine implements LockTelemetrySource {
     if (call.bodySignal !== undefined) holds.abortWith(call.bodySignal);
     holds.beforeRelease = call.beforeRelease;
     const scope = this.chain.open(holds);
-    let result: T;
+    let result: T | undefined;
     try {
       // Other code may have blocked the event loop since the keys were granted.
       holds.throwIfLost();
       result = await scope.run(traced(holds, body));
     } finally {
       scope.end();
-      await holds.release();
+      await deferErrors(result, holds.release());
     }
     enforceOnLost(call, holds, result);
     return result;

@@ -6,6 +6,7 @@ import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { boundTo, endingWith, isAsyncIterable } from '../../utils/async-iterables.js';
+import { deferErrors } from '../../utils/deferred-errors.js';
 import { show } from '../../utils/show.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../interceptors/current-request.js';
 import { badRequestFor, logRefusal, logUndelivered } from '../interceptors/handler-errors.js';
@@ -238,10 +239,15 @@ export function lockedObservable(locked: LockedMethod): Method {
             .pipe(takeWhile((value) => emitter.next(value)))
             .subscribe({ error: reject, complete: () => emitter.onSourceCompleted() });
           // Runs on completion too.
-          subscription.add(() => resolve(RAN));
+          subscription.add(() => {
+            // With lastValueFrom(), the caller receives the value only after the release.
+            void deferErrors(emitter.latest, outcome);
+            resolve(RAN);
+          });
           if (endsAtOnce) subscriber.add(subscription);
         });
-      call.run(body, unsubscribed.signal).then(
+      const outcome = call.run(body, unsubscribed.signal);
+      outcome.then(
         (result) => {
           emitter.flush();
           (result === RAN ? EMPTY : fallbackStream(result, call)).subscribe(subscriber);
@@ -263,6 +269,8 @@ class Emitter {
   readonly #outside = new AsyncResource('LockSubscriber');
   #isHoldingBack = false;
   #hasSourceCompleted = false;
+  /** The latest value of the source. */
+  latest: unknown;
 
   constructor(
     private readonly subscriber: Subscriber<unknown>,
@@ -272,6 +280,7 @@ class Emitter {
   /** @returns whether the subscriber is still there */
   next(value: unknown): boolean {
     this.flush();
+    this.latest = value;
     this.#isHoldingBack = value === undefined && !this.call.isHandler;
     if (this.#isHoldingBack) queueMicrotask(() => this.#hasSourceCompleted || this.flush());
     else this.#emit(value);

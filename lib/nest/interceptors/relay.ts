@@ -1,4 +1,5 @@
 import { Subscription, takeWhile, type Observable, type Subscriber } from 'rxjs';
+import { deferErrors } from '../../utils/deferred-errors.js';
 
 export interface RelayOptions {
   /**
@@ -78,7 +79,7 @@ export class Relay {
       this.#flush();
       this.subscriber.complete();
     };
-    const released = this.#promise ? this.#releaseAfter(this.#promise) : this.options.release(true);
+    const released = this.#promise ? this.#releaseAfter(this.#promise) : this.#release(this.#pending?.value);
     if (this.#promise && this.#pending && !this.subscriber.closed) {
       // Outer interceptors receive a promise at once, as they do without a lock.
       this.#pending = { value: released };
@@ -94,8 +95,13 @@ export class Relay {
 
   async #releaseAfter(promise: Promise<unknown>): Promise<unknown> {
     const result = await promise.catch((error: unknown) => this.#releaseAndThrow(error));
-    await this.options.release(true);
+    await this.#release(result);
     return result;
+  }
+
+  /** The result may not be the one that the lock has seen: an Observable or an interceptor can have produced it. */
+  #release(result: unknown): Promise<unknown> | undefined {
+    return deferErrors(result, this.options.release(true));
   }
 
   async #releaseAndThrow(error: unknown): Promise<never> {

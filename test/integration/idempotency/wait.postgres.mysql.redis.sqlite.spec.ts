@@ -1,4 +1,6 @@
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
 import { Test } from '@nestjs/testing';
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
@@ -142,4 +144,12 @@ it('waits for an SQLite file that another connection has locked', async () => {
   await failed;
   other.close();
   expect(await call).toBe('done');
+});
+
+it('passes on the error that a returned stream emits while the record is written', async () => {
+  const { proxy, url } = await proxied(redis);
+  const idempotency = await start(redisRecords({ url }));
+  proxy.roundTrip = 20;
+  const stream = await idempotency.run(randomUUID(), () => createReadStream('missing.pdf'));
+  expect(await once(stream, 'error')).toMatchObject([{ code: 'ENOENT' }]);
 });

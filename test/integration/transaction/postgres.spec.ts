@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createHash, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { Readable } from 'node:stream';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
@@ -387,6 +389,15 @@ describe.each([
     await expect(call(tx)).rejects.toMatchObject({ reason: 'aborted', transaction: 'aborted' });
     await tx.query('ROLLBACK');
   });
+});
+
+it('passes on the error that a returned stream emits while onceInTransaction() writes its record', async () => {
+  const tx = await begin();
+  const { result } = await onceInTransaction(tx, randomUUID(), () => ({
+    stream: new Readable().destroy(new Error('gone')),
+  }));
+  expect(await once(result!.stream, 'error')).toMatchObject([{ message: 'gone' }]);
+  await tx.query('ROLLBACK');
 });
 
 describe('the advisory lock', () => {

@@ -1,0 +1,116 @@
+// A caller handles the errors of a result, such as a stream, as soon as it receives it. While we wait in between, for
+// example for a release, such an error would find no listener, and end the process.
+import { EventEmitter } from 'node:events';
+import { setImmediate } from 'node:timers';
+import { types } from 'node:util';
+
+/** Reaches the stream in `{ files: [{ stream }] }`. */
+const MAX_DEPTH = 3;
+/** Limits the cost for a large result, such as the rows of a query. */
+const MAX_PROPERTIES = 1_000;
+
+const ignore = (): void => undefined;
+
+/**
+ * Keeps the errors of `result` and its properties from ending the process, until the code that awaits `wait` has
+ * resumed. The `'error'` events of an `EventEmitter` are then emitted again. A promise keeps its rejection, and is only
+ * marked as handled.
+ *
+ * @returns `wait`
+ */
+export function deferErrors<Wait extends Promise<unknown> | undefined>(result: unknown, wait: Wait): Wait {
+  if (wait === undefined) return wait;
+  for (const object of objectsIn(result)) {
+    if (object instanceof EventEmitter) DeferredErrors.of(object).deferUntil(wait);
+    // A subclass can be a lazy query, which would start.
+    else if (types.isPromise(object) && object.constructor.name === 'Promise') object.catch(ignore);
+  }
+  return wait;
+}
+
+/** Returns a value and the objects in its properties, breadth first. It calls no getter and no trap of a Proxy. */
+function objectsIn(root: unknown): object[] {
+  if (!isInspectable(root)) return [];
+  const depths = new Map([[root, 0]]);
+  let remaining = MAX_PROPERTIES;
+  for (const [object, depth] of depths) {
+    if (depth === MAX_DEPTH || remaining <= 0) break;
+    if (object instanceof EventEmitter) continue;
+    for (const key of Array.isArray(object) ? object.keys() : Object.keys(object)) {
+      if ((remaining -= 1) < 0) break;
+      const value: unknown = Object.getOwnPropertyDescriptor(object, key)?.value;
+      if (isInspectable(value) && !depths.has(value)) depths.set(value, depth + 1);
+    }
+  }
+  return [...depths.keys()];
+}
+
+function isInspectable(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !ArrayBuffer.isView(value) && !types.isProxy(value);
+}
+
+const deferred = new WeakMap<EventEmitter, DeferredErrors>();
+
+interface ErrorEvent {
+  readonly args: unknown[];
+  /** The listeners that have received it. */
+  readonly notified: Set<unknown>;
+}
+
+/** The `'error'` events of one emitter. Nested locks share it, so that no listener receives an event twice. */
+class DeferredErrors {
+  readonly #events: ErrorEvent[] = [];
+  #waits = 0;
+  /** `pipeline()` finds the error in the state of a stream, and can stop listening before the event is repeated. */
+  #hasHadListener: boolean;
+
+  private constructor(private readonly emitter: EventEmitter) {
+    this.#hasHadListener = emitter.listenerCount('error') > 0;
+    // First, so that it still sees the listeners that were added with once().
+    emitter.prependListener('error', this.#onError);
+    emitter.on('newListener', this.#onNewListener);
+  }
+
+  static of(emitter: EventEmitter): DeferredErrors {
+    const errors = deferred.get(emitter) ?? new DeferredErrors(emitter);
+    deferred.set(emitter, errors);
+    return errors;
+  }
+
+  deferUntil(wait: Promise<unknown>): void {
+    this.#waits += 1;
+    // The result reaches the caller through promises and ticks, all of which precede an immediate.
+    const afterCaller = (): void => void setImmediate(() => this.#endWait());
+    wait.then(afterCaller, afterCaller);
+  }
+
+  readonly #onError = (...args: unknown[]): void => {
+    this.#events.push({ args, notified: new Set(this.emitter.rawListeners('error')) });
+  };
+
+  readonly #onNewListener = (event: unknown): void => {
+    this.#hasHadListener ||= event === 'error';
+  };
+
+  #endWait(): void {
+    const { emitter } = this;
+    const isLast = (this.#waits -= 1) === 0;
+    if (isLast) {
+      deferred.delete(emitter);
+      emitter.removeListener('error', this.#onError).removeListener('newListener', this.#onNewListener);
+    }
+    for (const event of this.#events) {
+      if (this.#hasHadListener) this.#notifyOthers(event);
+      // Throws, as it would have without the wait.
+      else if (isLast) emitter.emit('error', ...event.args);
+    }
+  }
+
+  #notifyOthers({ args, notified }: ErrorEvent): void {
+    for (const listener of this.emitter.rawListeners('error')) {
+      if (notified.has(listener)) continue;
+      notified.add(listener);
+      listener.apply(this.emitter, args);
+    }
+  }
+}

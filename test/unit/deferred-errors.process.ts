@@ -1,0 +1,7 @@
+// Handles the promise of a result, but ignores its stream. Only that may end the process, and only after the wait.
+import { createReadStream } from 'node:fs';
+import { deferErrors } from '../../lib/utils/deferred-errors.js';
+
+const result = { stream: createReadStream('missing.pdf'), done: Promise.reject(new Error('rejected')) };
+await deferErrors(result, new Promise<void>((resolve) => result.stream.on('close', resolve)));
+await result.done.catch((error: Error) => console.log(error.message));
