@@ -21,7 +21,7 @@ const ignore = (): void => undefined;
 export function deferErrors<Wait extends Promise<unknown> | undefined>(result: unknown, wait: Wait): Wait {
   if (wait === undefined) return wait;
   for (const object of objectsIn(result)) {
-    if (object instanceof EventEmitter) DeferredErrors.of(object).deferUntil(wait);
+    if (object instanceof EventEmitter) DeferredErrors.of(object as EventEmitter).deferUntil(wait);
     // A subclass can be a lazy query, which would start.
     else if (types.isPromise(object) && object.constructor.name === 'Promise') object.catch(ignore);
   }

@@ -86,7 +86,7 @@ const errorOf = (emitter: EventEmitter): Promise<unknown> =>
 
 const failing = <T>(create: () => T, consume: (result: T) => Promise<unknown>) => ({
   create,
-  consume: (result: unknown) => consume(result as T).catch(({ code }: { code: string }) => code),
+  consume: (result: unknown) => consume(result as T).catch((error: unknown) => (error as { code: string }).code),
 });
 
 /** Results that fail just after they were returned, each with a caller that handles the failure. */

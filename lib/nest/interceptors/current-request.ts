@@ -34,8 +34,8 @@ export class CurrentRequest {
   /**
    * The state of this pass. The handler's outcome can become the response only while it is `active`.
    *
-   * - `abandoned`: Nest or an interceptor has unsubscribed from this pass, or from one around it, before its outcome, as
-   *   on a disconnect or a timeout.
+   * - `abandoned`: Nest or an interceptor has unsubscribed from this pass, or from one around it, before its outcome,
+   *   as on a disconnect or a timeout.
    * - `finished`: the pass has delivered its outcome.
    */
   get state(): 'active' | 'abandoned' | 'finished' {

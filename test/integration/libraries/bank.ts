@@ -42,7 +42,6 @@ export function bank(dialect: BankConfig['dialect'], address: () => Address, nam
       const plan = fc.sample(fc.tuple(pairs, fc.integer({ min: 1, max: 50 })), {
         numRuns: ROUNDS.length * PROCESSES * TRANSFERS_PER_PROCESS,
         seed: Number(process.env['FAULT_SEED'] ?? 1),
-        unbiased: true,
       });
 
       for (const begins of ROUNDS) {
