@@ -139,7 +139,7 @@ function explain(
       if (!rolledBack) return lock.contended();
       return new LockTransactionError(
         `"${key}" is locked by another owner, and ` +
-          (session?.rollsBackOnTimeout
+          (session?.rollsBackOnTimeout && errno === LOCK_WAIT_TIMEOUT
             ? `the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`
             : `the transaction was rolled back during the wait. ${SHORTEN_WAIT}.`),
         'timeout',
