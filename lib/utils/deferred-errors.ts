@@ -13,8 +13,8 @@ const ignore = (): void => undefined;
 
 /**
  * Keeps the errors of `result` and its properties from ending the process, until the code that awaits `wait` has
- * resumed. The `'error'` events of an `EventEmitter` are then emitted again. A promise keeps its rejection, and is only
- * marked as handled.
+ * resumed. A listener that is added until then receives the earlier `'error'` events of its `EventEmitter`. A promise
+ * keeps its rejection, and is only marked as handled.
  *
  * @returns `wait`
  */
@@ -53,7 +53,7 @@ const deferred = new WeakMap<EventEmitter, DeferredErrors>();
 
 interface ErrorEvent {
   readonly args: unknown[];
-  /** The listeners that have received it. */
+  /** The listeners of the application that have received it. */
   readonly notified: Set<unknown>;
 }
 
@@ -61,11 +61,8 @@ interface ErrorEvent {
 class DeferredErrors {
   readonly #events: ErrorEvent[] = [];
   #waits = 0;
-  /** `pipeline()` finds the error in the state of a stream, and can stop listening before the event is repeated. */
-  #hasHadListener: boolean;
 
   private constructor(private readonly emitter: EventEmitter) {
-    this.#hasHadListener = emitter.listenerCount('error') > 0;
     // First, so that it still sees the listeners that were added with once().
     emitter.prependListener('error', this.#onError);
     emitter.on('newListener', this.#onNewListener);
@@ -84,33 +81,37 @@ class DeferredErrors {
     wait.then(afterCaller, afterCaller);
   }
 
+  get #listeners() {
+    return this.emitter.rawListeners('error').filter((listener) => listener !== this.#onError);
+  }
+
   readonly #onError = (...args: unknown[]): void => {
-    this.#events.push({ args, notified: new Set(this.emitter.rawListeners('error')) });
+    this.#events.push({ args, notified: new Set(this.#listeners) });
   };
 
+  /** A tick precedes that in which `pipeline()` destroys the destination of a failed stream, such as a response. */
   readonly #onNewListener = (event: unknown): void => {
-    this.#hasHadListener ||= event === 'error';
+    if (event === 'error') process.nextTick(() => this.#emitAgain());
   };
 
-  #endWait(): void {
-    const { emitter } = this;
-    const isLast = (this.#waits -= 1) === 0;
-    if (isLast) {
-      deferred.delete(emitter);
-      emitter.removeListener('error', this.#onError).removeListener('newListener', this.#onNewListener);
-    }
-    for (const event of this.#events) {
-      if (this.#hasHadListener) this.#notifyOthers(event);
-      // Throws, as it would have without the wait.
-      else if (isLast) emitter.emit('error', ...event.args);
+  #emitAgain(): void {
+    for (const { args, notified } of this.#events) {
+      for (const listener of this.#listeners.filter((each) => !notified.has(each))) {
+        notified.add(listener);
+        listener.apply(this.emitter, args);
+      }
     }
   }
 
-  #notifyOthers({ args, notified }: ErrorEvent): void {
-    for (const listener of this.emitter.rawListeners('error')) {
-      if (notified.has(listener)) continue;
-      notified.add(listener);
-      listener.apply(this.emitter, args);
+  #endWait(): void {
+    if ((this.#waits -= 1) > 0) return;
+    deferred.delete(this.emitter);
+    this.emitter.removeListener('error', this.#onError).removeListener('newListener', this.#onNewListener);
+    // Not thrown: some emitters, such as an HTTP response body, emit an error only because of our listener.
+    for (const { args } of this.#events.filter(({ notified }) => notified.size === 0)) {
+      process.emitWarning(`The result of a locked or idempotent call emitted an 'error' event that had no listener`, {
+        detail: String(args[0]),
+      });
     }
   }
 }

@@ -14,6 +14,8 @@ interface Reply {
 
 const SKIP = { onContended: 'skip' } as const;
 
+const sendLater = (reply: Reply): void => void setTimeout(() => reply.status(409).send('later'), 20);
+
 @Controller()
 class Reports {
   @Get('skip')
@@ -55,9 +57,19 @@ class Reports {
   @DistributedLock('report')
   async byDefault(@Res() _reply: Reply): Promise<void> {}
 
+  @Get('context')
+  @DistributedLock('report', {
+    onContended: ({ context }) => sendLater(context!.switchToHttp().getResponse()),
+  })
+  async viaContext(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('context-value')
+  @DistributedLock('report', { onContended: ({ context }) => context!.getType() })
+  async valueFromContext(@Res() _reply: Reply): Promise<void> {}
+
   @Get('later')
   @DistributedLock('report', {
-    onContended: (_, reply: Reply) => void setTimeout(() => reply.status(409).send('later'), 20),
+    onContended: (_, reply: Reply) => sendLater(reply),
   })
   async later(@Res() _reply: Reply): Promise<void> {}
 }
@@ -90,6 +102,8 @@ describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, o
     ['nothing', { status: 200, body: '' }],
     ['value?day=monday', { status: 200, body: '{"busy":"monday"}' }],
     ['default', { status: 200, body: 'busy' }],
+    ['context', { status: 409, body: 'later' }],
+    ['context-value', { status: 200, body: 'http' }],
     ['later', { status: 409, body: 'later' }],
   ])(
     'responds once to /%s',

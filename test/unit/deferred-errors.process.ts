@@ -1,4 +1,4 @@
-// Handles the promise of a result, but ignores its stream. Only that may end the process, and only after the wait.
+// Handles the promise of a result after the wait, but ignores its stream.
 import { createReadStream } from 'node:fs';
 import { deferErrors } from '../../lib/utils/deferred-errors.js';
 

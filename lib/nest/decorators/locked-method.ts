@@ -1,4 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
+import { Stream } from 'node:stream';
 import type { ExecutionContext } from '@nestjs/common';
 import { EMPTY, isObservable, Observable, of, takeWhile, type Subscriber } from 'rxjs';
 import type { Lock, LockBody } from '../../core/engine/lock.js';
@@ -90,7 +91,8 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     const runtime = ref.current ?? (await ref.started(callSite));
     const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
     const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
-    const options = optionsFor(locked, runtime, { self, args, context: request?.context });
+    const fallback = fallbackOf(locked, runtime, { self, args, context: request?.context });
+    const options = fallback ? { ...locked.options, onContended: fallback.call } : locked.options;
     let hasRun = false as boolean;
     const watchedBody: LockBody<unknown> = (lock) => {
       hasRun = true;
@@ -98,7 +100,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     };
     const result = await runtime.withLock(keys, options, watchedBody, { signal, bodySignal, endless });
     if (hasRun || scope === undefined || request === undefined) return result;
-    if (routeHandler !== undefined) respondIfManual(locked, runtime, request, result);
+    if (routeHandler !== undefined) respondIfManual(locked, request, fallback, result);
     return result === undefined ? emptyResultOf(request.context) : result;
   }
 
@@ -136,37 +138,57 @@ function anyOf(first: AbortSignal | undefined, second: AbortSignal | undefined):
   return first && second ? AbortSignal.any([first, second]) : (first ?? second);
 }
 
+/** An `onContended` function that is bound to the instance, context and arguments of a call. */
+interface Fallback {
+  readonly call: (info: ContendedInfo) => unknown;
+  /** How many of the method's parameters the function declares. */
+  readonly arity: number;
+  hasReadContext: boolean;
+}
+
 /** Returns the `onContended` function of the method, or else that of the module. */
-function fallbackOf({ onContended, options }: LockedMethod, { defaults }: LockRuntime): LockedMethod['onContended'] {
-  const action = onContended ?? options.onContended ?? defaults.onContended;
-  return typeof action === 'function' ? action : undefined;
+function fallbackOf(
+  { onContended, options }: LockedMethod,
+  { defaults }: LockRuntime,
+  { self, args, context }: Pick<ContendedCall, 'context'> & { readonly self: unknown; readonly args: readonly never[] },
+): Fallback | undefined {
+  const action: LockedMethod['onContended'] | string = onContended ?? options.onContended ?? defaults.onContended;
+  if (typeof action !== 'function') return undefined;
+  const fallback: Fallback = {
+    call(info) {
+      const contended = {
+        ...info,
+        get context() {
+          fallback.hasReadContext = true;
+          return context;
+        },
+      };
+      return action.call(self, contended, ...args);
+    },
+    arity: action.length - 1,
+    hasReadContext: false,
+  };
+  return fallback;
 }
 
 /**
- * Responds for a contended route that has `@Res()` or `@Next()`, whose result Nest ignores. An `onContended` function
- * that declares that parameter responds by itself, like the handler, and may do so after it has returned.
+ * Responds for a contended route that has `@Res()` or `@Next()`, whose result Nest ignores.
+ *
+ * An `onContended` function that has taken the response is left to send it. The response does not show that it has
+ * begun to: `sendFile()` and Fastify's hooks write only later.
  */
-function respondIfManual(locked: LockedMethod, runtime: LockRuntime, request: CurrentRequest, result: unknown): void {
-  const position = responseParameter(request.context, locked.name);
+function respondIfManual(
+  { name }: LockedMethod,
+  request: CurrentRequest,
+  fallback: Fallback | undefined,
+  result: unknown,
+): void {
+  const position = responseParameter(request.context, name);
   if (position === undefined || request.state !== 'active') return;
-  // Its first parameter precedes those of the method.
-  const declared = (fallbackOf(locked, runtime)?.length ?? 0) - 1;
-  if (position >= declared) sendResult(request.context, result);
-}
-
-/** Returns the method's options, with an `onContended` function bound to the instance, context and arguments. */
-function optionsFor(
-  locked: LockedMethod,
-  runtime: LockRuntime,
-  { self, args, context }: Pick<ContendedCall, 'context'> & { readonly self: unknown; readonly args: readonly never[] },
-): LockOptions {
-  const { options } = locked;
-  const fallback = fallbackOf(locked, runtime);
-  if (fallback === undefined) return options;
-  return {
-    ...options,
-    onContended: (info: ContendedInfo): unknown => fallback.call(self, { ...info, context }, ...args),
-  };
+  // Express's methods and pipe() return the response, which is a stream.
+  const hasValue = result !== undefined && !(result instanceof Stream);
+  if (fallback && (position < fallback.arity || (fallback.hasReadContext && !hasValue))) return;
+  sendResult(request.context, result);
 }
 
 /** Holds the lock until the method's promise has settled or, for a handler, until its scope has ended. */
