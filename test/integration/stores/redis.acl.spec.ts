@@ -86,24 +86,32 @@ describe.each([...servers])('on Redis %s', (version, server) => {
   });
 });
 
-it('Redlock warns of each node that evicts keys, also of one that joins later', async () => {
-  const nodes = await startAll(3, () =>
-    RedisServer.start({ args: ['--maxmemory', '100mb', '--maxmemory-policy', 'volatile-lru'] }),
-  );
-  cleanUps.push(() => Promise.all(nodes.map((node) => node.stop())));
-  const [evicting, safe, late] = nodes as [RedisServer, RedisServer, RedisServer];
-  await ask(safe.port, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction');
-  await late.kill();
-  const store = closing(redlockStore({ urls: nodes.map(({ url }) => url), nodeTimeout: '2s' }));
-  const reported: string[] = [];
-  store.onWarning = (warning) => reported.push(warning);
-  const eviction = ({ port }: RedisServer) => `:${port} has the maxmemory-policy volatile-lru, which evicts locks`;
+it.each(['busy', 'idle'])(
+  'Redlock warns of each node that evicts keys, also of one that joins while the store is %s',
+  async (state) => {
+    const nodes = await startAll(3, () =>
+      RedisServer.start({ args: ['--maxmemory', '100mb', '--maxmemory-policy', 'volatile-lru'] }),
+    );
+    cleanUps.push(() => Promise.all(nodes.map((node) => node.stop())));
+    const [evicting, safe, late] = nodes as [RedisServer, RedisServer, RedisServer];
+    await ask(safe.port, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction');
+    await late.kill();
+    const store = closing(
+      redlockStore({ urls: nodes.map(({ url }) => url), nodeTimeout: '2s', connectTimeout: '30s' }),
+    );
+    const reported: string[] = [];
+    store.onWarning = (warning) => reported.push(warning);
+    const eviction = ({ port }: RedisServer) => `:${port} has the maxmemory-policy volatile-lru, which evicts locks`;
 
-  await store.open();
-  expect(store.warnings).toEqual([expect.stringContaining(eviction(evicting)), expect.stringContaining('cannot vote')]);
-  await late.run();
-  await until(async () => {
-    await store.inspect('key');
-    return reported.some((warning) => warning.includes(eviction(late)));
-  });
-});
+    await store.open();
+    expect(store.warnings).toEqual([
+      expect.stringContaining(eviction(evicting)),
+      expect.stringContaining('cannot vote'),
+    ]);
+    await late.run();
+    await until(async () => {
+      if (state === 'busy') await store.inspect('key');
+      return reported.some((warning) => warning.includes(eviction(late)));
+    });
+  },
+);

@@ -85,6 +85,8 @@ export class RedlockNode {
   readonly subscriptions: Subscriptions;
   /** A problem in the server's configuration that can cause votes to be lost. Set by the start-up check. */
   warning: string | undefined;
+  /** Whether the store has opened without this node, which then reports its warning by itself. */
+  isLate = false;
   readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
   /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
@@ -188,6 +190,7 @@ export class RedlockNode {
     this.#checkedAt = systemClock.now();
     try {
       await this.#selfTest(timeout);
+      if (this.isLate && this.#problem && this.warning) this.settings.warn(this.warning);
       this.#problem = undefined;
     } catch (error) {
       this.#problem = error instanceof NodeFailure ? error.cause : (error as Error);
@@ -238,10 +241,7 @@ export class RedlockNode {
   #requireChecked(): void {
     if (!this.#problem) return;
     if (systemClock.now() > this.#checkedAt + MIN_CHECK_INTERVAL_MS) {
-      this.#check(this.settings.nodeTimeout).then(
-        () => this.warning && this.settings.warn(this.warning),
-        () => undefined,
-      );
+      this.#check(this.settings.nodeTimeout).catch(() => undefined);
     }
     throw new NodeFailure(this.#problem, false);
   }

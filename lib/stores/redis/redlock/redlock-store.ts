@@ -236,6 +236,7 @@ class RedlockResources implements ClientResources {
     const ofNodes = this.nodes.flatMap((node, index) => {
       const vote = quorum.votes[index];
       if (vote && 'reply' in vote) return node.warning ?? [];
+      node.isLate = true;
       const { message } = vote?.cause ?? node.startUpProblem;
       return (
         `a node cannot vote: ${message}. ${quorum.replies.length} of ${this.nodes.length} nodes are available, of which ` +
