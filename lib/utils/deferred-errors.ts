@@ -36,7 +36,7 @@ function objectsIn(root: unknown): object[] {
   for (const [object, depth] of depths) {
     if (depth === MAX_DEPTH || remaining <= 0) break;
     if (object instanceof EventEmitter) continue;
-    for (const key of Array.isArray(object) ? object.keys() : Object.keys(object)) {
+    for (const key of Array.isArray(object) ? Array.prototype.keys.call(object) : Object.keys(object)) {
       if ((remaining -= 1) < 0) break;
       const value: unknown = Object.getOwnPropertyDescriptor(object, key)?.value;
       if (isInspectable(value) && !depths.has(value)) depths.set(value, depth + 1);
@@ -106,10 +106,11 @@ class DeferredErrors {
   #endWait(): void {
     if ((this.#waits -= 1) > 0) return;
     deferred.delete(this.emitter);
-    this.emitter.removeListener('error', this.#onError).removeListener('newListener', this.#onNewListener);
+    this.emitter.removeListener('error', this.#onError);
+    this.emitter.removeListener('newListener', this.#onNewListener);
     // Not thrown: some emitters, such as an HTTP response body, emit an error only because of our listener.
     for (const { args } of this.#events.filter(({ notified }) => notified.size === 0)) {
-      process.emitWarning(`The result of a locked or idempotent call emitted an 'error' event that had no listener`, {
+      process.emitWarning("The result of a locked or idempotent call emitted an 'error' event that had no listener", {
         detail: String(args[0]),
       });
     }

@@ -44,6 +44,7 @@ describe('deferErrors()', () => {
       },
       proxy: new Proxy({}, { ownKeys: touched, getPrototypeOf: touched, get: touched }),
       query: new Query(() => undefined),
+      list: Object.assign([], { keys: touched }),
       self: {},
     };
     result.self = result;
