@@ -161,7 +161,7 @@ export function routeParameters(controller: object, method: string): RouteParame
 
 /**
  * Returns the position of the first `@Res()` or `@Next()` of a route handler, or `undefined` if Nest sends the
- * response. It does so despite them with `passthrough`, `@Render()`, `@Redirect()` and `@Sse()`.
+ * response. With `passthrough`, `@Render()`, `@Redirect()` or `@Sse()`, Nest always sends it.
  */
 export function responseParameter(context: ExecutionContext, method: string | symbol): number | undefined {
   const [controller, handler] = [context.getClass(), context.getHandler()];

@@ -76,15 +76,15 @@ export function lockInSession(
   settings: TransactionLockSettings,
 ): Promise<bigint | undefined> {
   const lock = new TransactionLock(session, key, settings);
-  return runInTurn(lock, (dialect) => acquire(lock, dialect));
+  return runQueued(lock, (dialect) => acquire(lock, dialect));
 }
 
-/** The identity that each connection has been asked for in this turn of the event loop. */
+/** The result of {@link identifyTransaction} by connection, kept for one iteration of the event loop. */
 const identities = new WeakMap<object, Promise<string>>();
 
 /**
- * Identifies the open transaction of a session. The server does so, because one transaction can have several objects,
- * and one object can serve several transactions.
+ * Returns an identifier of the session's open transaction. It comes from the server, because several `tx` objects can
+ * wrap one transaction, and a driver's connection serves many.
  *
  * Calls that start together share one request, so that none continues after another has timed out. A later call may
  * already come from the connection's next transaction.
@@ -98,14 +98,14 @@ export function identifyTransaction(
   const requested = identities.get(connection);
   if (requested !== undefined) return requested;
   const lock = new TransactionLock(session, key, settings);
-  const identity = runInTurn(lock, (dialect) => dialect.identify(lock));
+  const identity = runQueued(lock, (dialect) => dialect.identify(lock));
   identities.set(connection, identity);
   setImmediate(() => identities.delete(connection));
   return identity;
 }
 
 /** Runs the statements of a call after the earlier calls on its connection, and explains their errors. */
-function runInTurn<T>(lock: TransactionLock, work: (dialect: LockingDialect) => Promise<T>): Promise<T> {
+function runQueued<T>(lock: TransactionLock, work: (dialect: LockingDialect) => Promise<T>): Promise<T> {
   const { session, key, settings } = lock;
   const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
   return lock.afterOthers(async () => {

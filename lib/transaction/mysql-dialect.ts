@@ -66,8 +66,9 @@ export const mysqlDialect: LockingDialect = {
     }
   },
 
-  // The ID of a transaction needs privileges, so the session's counts of transaction statements take its place. A pool
-  // that resets its connections, as Prisma's does, restarts the counts, and also clears the variable.
+  // Reading the ID of a transaction needs privileges, so this counts the session's BEGIN, COMMIT and ROLLBACK
+  // statements. Some pools reset a connection, which restarts the counts. That also clears the UUID, so the result
+  // still changes.
   async identify(lock: TransactionLock): Promise<string> {
     const [, { id }, counts] = await together([
       lock.execute(`SET ${SESSION_ID} = COALESCE(${SESSION_ID}, UUID())`),

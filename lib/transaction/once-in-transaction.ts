@@ -234,11 +234,11 @@ async function replayOrRun<T>(
   const found = await record.read();
   if (found !== undefined) return replay(found, key, codec);
   const result = await body();
-  await deferErrors(result, store(record, key, result, codec));
+  await deferErrors(result, writeResult(record, key, result, codec));
   return { first: true, result };
 }
 
-async function store<T>(record: OnceRecord, key: string, result: T, codec: ResultCodec<T>): Promise<void> {
+async function writeResult<T>(record: OnceRecord, key: string, result: T, codec: ResultCodec<T>): Promise<void> {
   let stored = NOT_REPLAYABLE;
   try {
     const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result, key);

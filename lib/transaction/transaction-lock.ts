@@ -125,13 +125,13 @@ export class TransactionLock {
   }
 
   /** Runs a query, and returns its rows. */
-  async all(text: string, wait = 0): Promise<readonly Row[]> {
-    return rowsOf(await this.#bounded(this.session.query(text), wait), this.settings.callSite);
+  async all(text: string): Promise<readonly Row[]> {
+    return rowsOf(await this.#bounded(this.session.query(text), 0), this.settings.callSite);
   }
 
   /** Runs a query that always has one row. */
-  async one(text: string, wait?: number): Promise<Row> {
-    const [row] = await this.all(text, wait);
+  async one(text: string): Promise<Row> {
+    const [row] = await this.all(text);
     if (row !== undefined) return row;
     throw optionError(
       this.settings.callSite,

@@ -22,7 +22,7 @@ export function deferErrors<Wait extends Promise<unknown> | undefined>(result: u
   if (wait === undefined) return wait;
   for (const object of objectsIn(result)) {
     if (object instanceof EventEmitter) DeferredErrors.of(object as EventEmitter).deferUntil(wait);
-    // A subclass can be a lazy query, which would start.
+    // A subclass of Promise can be a lazy query, which catch() would start.
     else if (types.isPromise(object) && object.constructor.name === 'Promise') object.catch(ignore);
   }
   return wait;
@@ -76,7 +76,7 @@ class DeferredErrors {
 
   deferUntil(wait: Promise<unknown>): void {
     this.#waits += 1;
-    // The result reaches the caller through promises and ticks, all of which precede an immediate.
+    // The caller resumes in a promise callback or in process.nextTick(), and both run before setImmediate().
     const afterCaller = (): void => void setImmediate(() => this.#endWait());
     wait.then(afterCaller, afterCaller);
   }
@@ -89,7 +89,7 @@ class DeferredErrors {
     this.#events.push({ args, notified: new Set(this.#listeners) });
   };
 
-  /** A tick precedes that in which `pipeline()` destroys the destination of a failed stream, such as a response. */
+  /** Notifies a new listener in the next tick, before `pipeline()` sees the failure and destroys the response. */
   readonly #onNewListener = (event: unknown): void => {
     if (event === 'error') process.nextTick(() => this.#emitAgain());
   };

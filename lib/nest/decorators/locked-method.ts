@@ -100,7 +100,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     };
     const result = await runtime.withLock(keys, options, watchedBody, { signal, bodySignal, endless });
     if (hasRun || scope === undefined || request === undefined) return result;
-    if (routeHandler !== undefined) respondIfManual(locked, request, fallback, result);
+    if (routeHandler !== undefined) respondInPlaceOfHandler(locked, request, fallback, result);
     return result === undefined ? emptyResultOf(request.context) : result;
   }
 
@@ -174,10 +174,10 @@ function fallbackOf(
 /**
  * Responds for a contended route that has `@Res()` or `@Next()`, whose result Nest ignores.
  *
- * An `onContended` function that has taken the response is left to send it. The response does not show that it has
- * begun to: `sendFile()` and Fastify's hooks write only later.
+ * An `onContended` function sends the response itself if it declares that parameter, or reads `context` and returns no
+ * value. `headersSent` cannot show this, because `sendFile()` and Fastify's hooks write asynchronously.
  */
-function respondIfManual(
+function respondInPlaceOfHandler(
   { name }: LockedMethod,
   request: CurrentRequest,
   fallback: Fallback | undefined,
