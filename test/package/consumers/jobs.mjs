@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { LockModule, LockService, OnOneInstance } from 'nestjs-distributed-lock';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 
@@ -35,7 +35,14 @@ async function start(order) {
 }
 
 const apps = [await start((modules) => modules), await start((modules) => modules.reverse())];
-while (skipped.size < 3) await sleep(50);
+const cronJobs = apps.flatMap((app) => [...app.get(SchedulerRegistry).getCronJobs().values()]);
+const deadline = AbortSignal.timeout(30_000);
+while (skipped.size < Object.keys(SCHEDULES).length && !deadline.aborted) {
+  // `cron` 3 stops a job for good if a tick passes while it computes its timeout. This has no effect on a running job.
+  for (const job of cronJobs) job.start();
+  await sleep(50);
+}
+assert.deepEqual(skipped, new Set(Object.keys(SCHEDULES)));
 for (const name of Object.keys(SCHEDULES)) {
   assert.deepEqual(await Promise.all(apps.map((app) => app.get(Jobs)[name]())), ['ran', 'ran']);
 }
