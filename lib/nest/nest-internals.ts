@@ -160,10 +160,10 @@ export function routeParameters(controller: object, method: string): RouteParame
 }
 
 /**
- * Returns the position of the first `@Res()` or `@Next()` of a route handler, or `undefined` if Nest sends the
+ * Returns the index of the first `@Res()` or `@Next()` of a route handler, or `undefined` if Nest sends the
  * response. With `passthrough`, `@Render()`, `@Redirect()` or `@Sse()`, Nest always sends it.
  */
-export function responseParameter(context: ExecutionContext, method: string | symbol): number | undefined {
+export function responseParameterIndex(context: ExecutionContext, method: string | symbol): number | undefined {
   const [controller, handler] = [context.getClass(), context.getHandler()];
   const isSentByNest =
     Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, method) === true ||

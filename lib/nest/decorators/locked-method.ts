@@ -15,7 +15,7 @@ import { warnIfHung } from '../interceptors/hung-holder.js';
 import { LockScope } from '../interceptors/lock-scope.js';
 import { emptyResultOf, sendResult } from '../interceptors/transports.js';
 import { isEndless } from '../lock-metadata.js';
-import { responseParameter } from '../nest-internals.js';
+import { responseParameterIndex } from '../nest-internals.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import { streamShapeOf, type Method } from '../method-decorator.js';
@@ -183,11 +183,11 @@ function respondInPlaceOfHandler(
   fallback: Fallback | undefined,
   result: unknown,
 ): void {
-  const position = responseParameter(request.context, name);
-  if (position === undefined || request.state !== 'active') return;
+  const index = responseParameterIndex(request.context, name);
+  if (index === undefined || request.state !== 'active') return;
   // Express's methods and pipe() return the response, which is a stream.
   const hasValue = result !== undefined && !(result instanceof Stream);
-  if (fallback && (position < fallback.arity || (fallback.hasReadContext && !hasValue))) return;
+  if (fallback && (index < fallback.arity || (fallback.hasReadContext && !hasValue))) return;
   sendResult(request.context, result);
 }
 

@@ -99,7 +99,7 @@ export class Relay {
     return result;
   }
 
-  /** The result may not be the one that the lock has seen: an Observable or an interceptor can have produced it. */
+  /** The engine defers only the errors of the method's result. An Observable or an interceptor can emit another. */
   #release(result: unknown): Promise<unknown> | undefined {
     return deferErrors(result, this.options.release(true));
   }

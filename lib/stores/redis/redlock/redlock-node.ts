@@ -190,6 +190,7 @@ export class RedlockNode {
     this.#checkedAt = systemClock.now();
     try {
       await this.#selfTest(timeout);
+      // Warns when the node becomes able to vote, not at every check that passes.
       if (this.isLate && this.#problem && this.warning) this.settings.warn(this.warning);
       this.#problem = undefined;
     } catch (error) {
