@@ -1,11 +1,12 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
-import { type Client } from 'node-zookeeper-client';
+import { createClient, type Client } from 'node-zookeeper-client';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { kill } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { newOwner, take } from '../../support/stores/requests.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { until } from '../../support/time.js';
 import {
@@ -15,6 +16,7 @@ import {
   SHORT,
   newRoot,
   newKey,
+  made,
   open,
   engine,
   client,
@@ -83,6 +85,43 @@ describe('a session', () => {
       expect(await (await take(store, newKey())).release()).toBe(true);
       await store.close();
     }
+  });
+
+  test("of the user's client keeps a connection attempt that began before the store opened", async () => {
+    const distant = await proxy();
+    distant.roundTrip = 200;
+    const connecting = createClient(`127.0.0.1:${distant.port}`);
+    cleanUps.push(() => connecting.close());
+    connecting.connect();
+    await until(() => distant.accepted === 1);
+    await open({ client: connecting, root: newRoot(), connectTimeout: '30s' });
+    expect(distant.accepted).toBe(1);
+  });
+
+  test('is created, and later resumed, by a server whose handshake takes over a third of connectTimeout', async () => {
+    const server = await ZookeeperServer.start({ config: ['maxSessionTimeout=30000'] });
+    const slow = await TcpProxy.start(server.port);
+    cleanUps.push(
+      () => server.stop(),
+      () => slow.stop(),
+    );
+    slow.roundTrip = 2_500;
+    const connectionString = `127.0.0.1:${slow.port}`;
+    const store = made({ connectionString, root: newRoot(), sessionTimeout: '30s', connectTimeout: '6s' });
+    const opened = store.open();
+    await until(() => slow.accepted === 2);
+    await sleep(500);
+    slow.roundTrip = 0;
+    await opened;
+    const hold = await take(store, newKey());
+
+    slow.roundTrip = 2_500;
+    slow.cut({ refuse: false });
+    await until(() => slow.accepted === 3);
+    await sleep(2_600);
+    slow.roundTrip = 0;
+    expect(await hold.release()).toBe(true);
+    expect(slow.accepted).toBe(3);
   });
 
   test('survives a frame that is truncated by a disconnect', async () => {

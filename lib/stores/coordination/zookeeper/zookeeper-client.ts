@@ -102,6 +102,7 @@ export class ZookeeperConnection {
 
   /** The start of the latest connection attempt. */
   #since = -Infinity;
+  readonly #createdAt = performance.now();
   readonly #changes = new Changes().setMaxListeners(0);
   /** The error of the last failed connection attempt. Only the store's own clients report it. */
   #failure: Error | undefined;
@@ -168,7 +169,8 @@ export class ZookeeperConnection {
    */
   connectingFor(limit: number): boolean {
     const connecting = phaseOf(this.client) === 'connecting';
-    return !this.connected && connecting && performance.now() - this.#since > limit;
+    // The user's client may have begun its attempt a moment before the store got it.
+    return !this.connected && connecting && performance.now() - Math.max(this.#since, this.#createdAt) > limit;
   }
 
   /** Removes the listeners and, if the store owns the client, closes the session on the server. */

@@ -24,6 +24,10 @@ const KEEP_ALIVE_INTERVAL = 1 / 6;
 const KEEP_ALIVE_TIMEOUT = 1 / 3;
 const HANDSHAKE_TIMEOUT = 1 / 6;
 
+/** The fraction of `connectTimeout` after which a client without a session skips a silent server. */
+const FIRST_HANDSHAKE_TIMEOUT = 1 / 3;
+const HANDSHAKE_POLL_MS = 50;
+
 /**
  * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
  * tick.
@@ -131,7 +135,7 @@ export class ZookeeperSessions {
   async #newKeeper(): Promise<SessionKeeper> {
     const client = this.settings.client ?? (await ownClient(this.settings));
     const connection = new ZookeeperConnection(client, this.address, this.settings);
-    this.#keeper = new SessionKeeper(connection, this.settings.tickTime, this.listener);
+    this.#keeper = new SessionKeeper(connection, this.settings, this.listener);
     return this.#keeper;
   }
 }
@@ -166,12 +170,14 @@ class SessionKeeper implements ConnectionListener {
   #connections = 0;
   /** The send time of the keep-alive that the next round will confirm. */
   #unproven = -Infinity;
+  /** The number of connection attempts that have been abandoned because the server was silent. */
+  #skippedServers = 0;
   #next: Timer | undefined;
   readonly #changes = new Changes().setMaxListeners(0);
 
   constructor(
     readonly connection: ZookeeperConnection,
-    private readonly tickTime: number | undefined,
+    private readonly settings: Pick<ZookeeperSettings, 'tickTime' | 'connectTimeout'>,
     private readonly listener: SessionListener,
   ) {
     connection.listener = this;
@@ -205,7 +211,7 @@ class SessionKeeper implements ConnectionListener {
   get #interval(): number {
     // By default, a session lasts at least two ticks.
     const { sessionTimeout } = this.connection;
-    const tick = this.tickTime ?? Math.min(sessionTimeout / 2, DEFAULT_TICK_MS);
+    const tick = this.settings.tickTime ?? Math.min(sessionTimeout / 2, DEFAULT_TICK_MS);
     const reported = tick * REPORT_DELAY_TICKS + 5;
     return this.current?.alive ? Math.max(reported, sessionTimeout * KEEP_ALIVE_INTERVAL) : reported;
   }
@@ -242,9 +248,28 @@ class SessionKeeper implements ConnectionListener {
       connection.fail(` has not been reached for twice the session timeout`);
       return;
     }
-    const limit = Math.max(connection.sessionTimeout * HANDSHAKE_TIMEOUT, 100);
-    if (connection.connectingFor(limit)) connection.drop('the server does not accept the session');
-    this.#schedule(limit / 2, () => this.disconnected());
+    if (connection.connectingFor(this.#handshakeTimeout)) {
+      this.#skippedServers += 1;
+      connection.drop('the server does not accept the session');
+    }
+    this.#schedule(HANDSHAKE_POLL_MS, () => this.disconnected());
+  }
+
+  /**
+   * The time that a server has to accept the session, in ms. A start-up must get past every silent server within
+   * `connectTimeout`. A working ensemble has only a minority of them, so any further server is merely slow. An existing
+   * session always waits for a slow server, because skipping one after the other would lose its locks.
+   */
+  get #handshakeTimeout(): number {
+    const { sessionTimeout, address } = this.connection;
+    const timeout = sessionTimeout * HANDSHAKE_TIMEOUT;
+    // A single name may resolve to several servers.
+    const minority = Math.max(1, Math.floor(address.split(',').length / 2));
+    const isHurried = this.current === undefined && this.#skippedServers < minority;
+    return Math.max(
+      isHurried ? Math.min(timeout, this.settings.connectTimeout * FIRST_HANDSHAKE_TIMEOUT) : timeout,
+      100,
+    );
   }
 
   #schedule(delay: number, then: () => void): void {
