@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import type { Clock, LockStore } from './core/contract/index.js';
 import { requireSupport } from './core/engine/backend.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT } from './core/engine/grace-period.js';
 import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
 import type { LockTelemetry } from './core/engine/lock-telemetry.js';
 import {
@@ -52,7 +53,7 @@ export interface LockModuleOptions extends Omit<
   readonly lazyConnect?: boolean;
   /**
    * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter
-   * fails with `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 10 s.
+   * fails with `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 8 s.
    */
   readonly shutdownTimeout?: Duration;
   /**
@@ -128,7 +129,7 @@ const RULES = {
   stores: rules.optional(severalStores),
   defaultStore: rules.optional(rules.storeName),
   lazyConnect: rules.withDefault(false, rules.bool),
-  shutdownTimeout: rules.durationOr('10s', 0),
+  shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   handOff: rules.withDefault(
     {},
     nested("an object: { max: 100, time: '25ms' }", {
@@ -159,7 +160,7 @@ export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
 /** @throws LockOptionsError that names the option, its value and what is allowed */
 export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAPE.callSite): ResolvedModuleOptions {
   const values = readOptions({ ...SHAPE, callSite }, RULES, options);
-  const stores = storesOf(values, callSite);
+  const stores = storesOf(values, options, callSite);
   const given = Object.entries(values).filter(([option]) => option in LOCK_DEFAULTS);
   const defaults = {
     ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), callSite),
@@ -207,10 +208,11 @@ const noStore: LockStore = {
 
 function storesOf(
   { store, stores, enabled }: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>,
+  given: LockModuleOptions,
   callSite: string,
 ): ReadonlyMap<string, LockStore> {
   if (enabled === false && store === undefined && stores === undefined) return new Map([['default', noStore]]);
-  requireOne({ store, stores }, ['store', 'stores'], { ...SHAPE, callSite });
+  requireOne({ ...given }, ['store', 'stores'], { ...SHAPE, callSite });
   return stores ?? new Map([['default', store as LockStore]]);
 }
 

@@ -1,4 +1,5 @@
 import { Logger, type LoggerService } from '@nestjs/common';
+import { GracePeriod, untilFinished } from './core/engine/grace-period.js';
 import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
@@ -54,10 +55,16 @@ class ClosableLockService extends LockService implements StandaloneLockService {
   }
 
   close(): Promise<void> {
-    return (this.#closing ??= this.runtime.engine.close(this.#shutdownTimeout));
+    return (this.#closing ??= this.#close());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #close(): Promise<void> {
+    const { engine } = this.runtime;
+    await untilFinished([GracePeriod.idle([engine.beginShutdown(this.#shutdownTimeout)])]);
+    await engine.close(0);
   }
 }

@@ -1,4 +1,5 @@
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
 import {
   hasMethod,
   isObject,
@@ -92,7 +93,7 @@ export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'reta
   readonly replayHeaders?: readonly string[];
   /**
    * How long a call may wait, and how long `app.close()` waits for calls in progress, once the shutdown has begun.
-   * @default '10s'
+   * @default '8s'
    */
   readonly shutdownTimeout?: Duration;
   /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
@@ -170,7 +171,7 @@ const MODULE_RULES = {
       `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
     );
   },
-  shutdownTimeout: rules.durationOr('10s', 0),
+  shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
   encryption: rules.optional(

@@ -70,16 +70,24 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   events.on('contended', ({ key, waited, holder }) => {
     write('debug', `"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
   });
+  const skippedAtShutdown = new Set<string>();
   events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
     const explanation = {
       claimed: `${holder} has claimed this tick`,
-      shutdown: 'the application is shutting down',
+      shutdown: 'the application is shutting down. Its ticks run only if another instance is up',
       overlap: `a run is still in progress on ${holder}. If runs can hang, set maxHold`,
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;
-    if (reason === 'claimed' || reason === 'shutdown') write('debug', line);
-    else warn(`${reason} of ${template ?? 'no template'}`, () => line);
+    const job = template ?? key;
+    if (reason === 'claimed') {
+      write('debug', line);
+    } else if (reason === 'shutdown') {
+      write(skippedAtShutdown.has(job) ? 'debug' : 'warn', line);
+      skippedAtShutdown.add(job);
+    } else {
+      warn(`${reason} of ${template ?? 'no template'}`, () => line);
+    }
   });
   events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
   events.onError = (error, event) => {

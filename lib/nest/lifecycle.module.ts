@@ -7,7 +7,7 @@ import {
   type OnModuleInit,
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { GracePeriod, type ApplicationState, type ShutdownWait } from '../core/engine/grace-period.js';
+import { GracePeriod, untilFinished, type ApplicationState, type ShutdownWait } from '../core/engine/grace-period.js';
 import { systemClock } from '../utils/clock.js';
 import { printable } from '../utils/printable.js';
 import { setModuleDistance } from './nest-internals.js';
@@ -69,7 +69,7 @@ async function awaitAndLog(waits: readonly ShutdownWait[], next: string): Promis
     const list = printable(pending.join(', ')) + (omitted > 0 ? ` and ${omitted} more` : '');
     logger.log(`Before ${next}, the shutdown waits up to shutdownTimeout for ${list}.`);
   });
-  await Promise.all(waits.map(({ finished }) => finished));
+  await untilFinished(waits);
   timer.cancel();
 }
 

@@ -236,6 +236,9 @@ describe('@OnOneInstance with @Cron', () => {
       apps.shift();
       expect(runs).toEqual(['b', 'b']);
       expect(skipped).toMatchObject([{ reason: 'shutdown' }, { reason: 'shutdown' }]);
+      expect(warnings.filter((line) => line.startsWith('Skipped'))).toEqual([
+        expect.stringContaining('Skipped the job "report": the application is shutting down'),
+      ]);
     },
   );
 

@@ -1,9 +1,11 @@
-import { describe, expect, it, jest } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Global, Inject, Logger, Module, type DynamicModule, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
-import { LockModule, LockService, LockShutdownError, type Lock } from '../../lib/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
+import { createLockService, LockModule, LockService, LockShutdownError, type Lock } from '../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
@@ -69,7 +71,7 @@ describe('a shutdown', () => {
         locks.acquire('key', { wait: Infinity }).catch((thrown: unknown) => (error = thrown)),
       );
       const { app } = await start(LockModule.forRoot({ store }), hooked);
-      expect(await secondsOf(app.close())).toBe(10);
+      expect(await secondsOf(app.close())).toBe(8);
       expect(error).toBeInstanceOf(LockShutdownError);
       await held.release();
       await other.app.close();
@@ -149,7 +151,7 @@ describe('a shutdown', () => {
     void locks.runJob('report', { tick: new Date() }, () => elapse(3_000));
     for (const key of ['a', 'a', 'a', 'b', 'c', 'd']) void locks.withLock(key, () => elapse(1_500));
     await elapse(10);
-    expect(await secondsOf(app.close())).toBe(10);
+    expect(await secondsOf(app.close())).toBe(8);
     await loop;
     expect(log.mock.calls).toEqual([
       [
@@ -211,7 +213,7 @@ describe('a shutdown', () => {
   it('takes the lock from a holder that hangs, after one shutdownTimeout', async () => {
     const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
     const lock: Lock = await locks.acquire('key');
-    expect(await secondsOf(app.close())).toBe(10);
+    expect(await secondsOf(app.close())).toBe(8);
     expect(lock.held).toBe(false);
   });
 
@@ -221,7 +223,7 @@ describe('a shutdown', () => {
       for (;;) await locks.withLock('key', () => elapse(100));
     })().catch((error: unknown) => error);
     await elapse(10);
-    expect(await secondsOf(app.close())).toBe(10);
+    expect(await secondsOf(app.close())).toBe(8);
     expect(await loop).toBeInstanceOf(LockShutdownError);
   });
 });
@@ -254,3 +256,43 @@ if (hasServer('redis')) {
     }
   });
 }
+
+describe('under fake timers that nobody advances, close() returns when the last call has ended', () => {
+  beforeEach(() => void jest.useFakeTimers());
+  afterEach(() => void jest.useRealTimers());
+
+  /** Closes while `call` is in progress, and then lets it end. */
+  async function closeDuring(call: (work: () => Promise<void>) => Promise<unknown>, close: () => Promise<void>) {
+    const gate = new Gate();
+    const order: string[] = [];
+    const called = call(() => gate.pass());
+    await gate.reached;
+    const closed = close().then(() => order.push('closed'));
+    // In real time: longer than any poll of the shutdown.
+    await sleep(150);
+    order.push('ending');
+    gate.open();
+    await Promise.all([called, closed]);
+    return order;
+  }
+
+  it('of a lock', async () => {
+    const { app, locks } = await start(LockModule.forRoot({ store: memoryStore() }));
+    const twice = (work: () => Promise<void>) =>
+      Promise.all([locks.withLock('key', work), locks.withLock('key', work)]);
+    expect(await closeDuring(twice, () => app.close())).toEqual(['ending', 'closed']);
+  });
+
+  it('of an idempotent call', async () => {
+    const records = IdempotencyModule.forRoot({ records: memoryRecords() });
+    const { app } = await start(LockModule.forRoot({ store: memoryStore() }), records);
+    const call = (work: () => Promise<void>) => app.get(IdempotencyService).run('key', work);
+    expect(await closeDuring(call, () => app.close())).toEqual(['ending', 'closed']);
+  });
+
+  it('outside Nest', async () => {
+    const locks = await createLockService({ store: memoryStore(), logger: false });
+    const call = (work: () => Promise<void>) => locks.withLock('key', work);
+    expect(await closeDuring(call, () => locks.close())).toEqual(['ending', 'closed']);
+  });
+});

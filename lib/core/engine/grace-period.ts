@@ -1,8 +1,13 @@
+import { clearInterval, setInterval } from 'node:timers';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import { systemClock, type Timer } from '../contract/index.js';
 
 /** Activities are polled, so that calls pay nothing for the shutdown before it begins. */
 const POLL_INTERVAL_MS = 20;
+const REAL_POLL_INTERVAL_MS = 100;
+
+/** Docker and Cloud Run kill a process 10 s after SIGTERM, and the application's hooks follow the first wait. */
+export const DEFAULT_SHUTDOWN_TIMEOUT = '8s';
 
 /** A wait, a hold or other work in progress, to which the shutdown gives a limited time. */
 export interface Activity {
@@ -27,6 +32,7 @@ export interface ShutdownWait {
   readonly finished: Promise<void>;
   /** Returns the activities that it is still waiting for. */
   pending(): Activity[];
+  pollNow(): void;
 }
 
 /** Whether the application is still whole, or has destroyed its providers and closed its servers. */
@@ -43,7 +49,6 @@ export class GracePeriod {
   readonly #firstSeen = new WeakMap<Activity, number>();
   readonly #interrupted = new WeakSet<Activity>();
   readonly #refused = new Set<object>();
-  readonly #pollSignal = new WakeSignal({ keepAlive: true });
   /** How long {@link finishCalls} has waited so far, in ms. */
   #waited = 0;
   #timer: Timer | undefined;
@@ -67,7 +72,7 @@ export class GracePeriod {
     const start = systemClock.now();
     const pending = (): Activity[] =>
       periods.flatMap((period) => (systemClock.now() - start < period.#maxWait ? period.#withTime() : []));
-    return waitFor(pending, new WakeSignal({ keepAlive: true }), () => {
+    return waitFor(pending, () => {
       // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
       for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
     });
@@ -89,17 +94,12 @@ export class GracePeriod {
       const blocked = callsOf(activities.filter(({ holds }) => isIntact && holds?.some(endsLater)));
       return activities.filter(({ call }) => accepted.has(call) && !blocked.has(call));
     };
-    return waitFor(pending, this.#pollSignal, () => {
+    return waitFor(pending, () => {
       // Not `+=`, which would count the time of overlapping shutdowns twice.
       this.#waited = waited + Math.min(systemClock.now() - start, maxWait);
       // A call that is no longer awaited must not start while the application closes its connections.
       if (this.timeout > 0) this.#interruptOverdue();
     });
-  }
-
-  /** Lets {@link finishCalls} notice at once that a call has ended. */
-  pollNow(): void {
-    this.#pollSignal.notify();
   }
 
   /** Must be called before the remaining waiters are refused. */
@@ -142,12 +142,23 @@ export class GracePeriod {
   }
 }
 
-function waitFor(pending: () => Activity[], pollSignal: WakeSignal, onFinished: () => void): ShutdownWait {
+/**
+ * Resolves when all waits have finished. It also polls on a timer that Jest does not fake, because a test that awaits
+ * `close()` does not advance its fake timers meanwhile.
+ */
+export async function untilFinished(waits: readonly ShutdownWait[]): Promise<void> {
+  const timer = setInterval(() => waits.forEach((wait) => wait.pollNow()), REAL_POLL_INTERVAL_MS);
+  await Promise.all(waits.map(({ finished }) => finished));
+  clearInterval(timer);
+}
+
+function waitFor(pending: () => Activity[], onFinished: () => void): ShutdownWait {
+  const pollSignal = new WakeSignal({ keepAlive: true });
   const poll = async (): Promise<void> => {
     while (pending().length > 0) await pollSignal.sleep(POLL_INTERVAL_MS);
     onFinished();
   };
-  return { finished: poll(), pending };
+  return { finished: poll(), pending, pollNow: () => pollSignal.notify() };
 }
 
 function callsOf(activities: readonly Activity[]): Set<object> {

@@ -113,11 +113,6 @@ export class LockEngine implements LockTelemetrySource {
     return this.#announcement.signal;
   }
 
-  /** The grace period, once the shutdown has begun. */
-  get gracePeriod(): GracePeriod | undefined {
-    return this.#gracePeriod;
-  }
-
   /** Whether the caller runs under a lock or as a task, and is therefore part of work that has already started. */
   get isNested(): boolean {
     const task = this.#currentTask.get();

@@ -55,8 +55,6 @@ export class Campaign {
       });
     } finally {
       for (const unsubscribe of subscriptions) unsubscribe?.();
-      // The shutdown waits for this term. Its next poll would never come under a test's fake timers.
-      engine.gracePeriod?.pollNow();
     }
   }
 

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { getQueueToken } from '@nestjs/bullmq';
+import { getQueueToken, type WorkerHost } from '@nestjs/bullmq';
+import { Test } from '@nestjs/testing';
 import { Queue } from 'bullmq';
 import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -20,11 +21,15 @@ afterAll(async () => {
   await broker.stop();
 });
 
-async function start({ service, processor }: { service?: Edits; processor?: Edits } = {}): Promise<void> {
+async function start({ service, processor }: { service?: Edits; processor?: Edits } = {}): Promise<WorkerHost> {
   // With two attempts, the cases fail if a temporary error uses one.
   const edits = { 'redis://localhost:6379': broker.url, '5_000': '50', 'attempts: 10': 'attempts: 2', ...processor };
-  const { PaymentsModule } = await guide.run('class PaymentsProcessor', await guide.providers(service), edits);
-  await guide.start(PaymentsModule!);
+  const { PaymentsModule, PaymentsProcessor } = await guide.run(
+    'class PaymentsProcessor',
+    await guide.providers(service),
+    edits,
+  );
+  return (await guide.start(PaymentsModule!)).get(PaymentsProcessor!);
 }
 
 function publish(messages: readonly object[]) {
@@ -35,6 +40,21 @@ function publish(messages: readonly object[]) {
 describe('the BullMQ processor', () => {
   const remaining = () => queue.getJobCountByTypes('waiting', 'active', 'delayed', 'failed');
   consumerCases(guide, { start, publish, remaining });
+
+  it('is paused before the providers are destroyed', async () => {
+    const { worker } = await start();
+    await guide.close();
+    expect(worker.isPaused()).toBe(true);
+  });
+
+  it('closes in a unit test, which starts no worker', async () => {
+    const providers = await guide.providers();
+    const classes = await guide.run('class PaymentsProcessor', providers);
+    const module = await Test.createTestingModule({
+      providers: [classes['PaymentsProcessor']!, { provide: providers.InvoiceService, useValue: {} }],
+    }).compile();
+    await expect(module.close()).resolves.toBeUndefined();
+  });
 
   it('control: without the delay, contention uses up the attempts', async () => {
     guide.wait = 20;

@@ -71,7 +71,7 @@ describe('module options', () => {
     const resolved = resolveModuleOptions({ store });
     expect(resolved).toMatchObject({
       lazyConnect: false,
-      shutdownTimeout: 10_000,
+      shutdownTimeout: 8_000,
       handOff: { max: 100, time: 25 },
       instance: expect.stringMatching(/:\d+$/),
     });
