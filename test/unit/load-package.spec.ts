@@ -5,10 +5,12 @@ import { loadPackage, type OptionalPackage } from '../../lib/core/load-package.j
 import { ownClients } from '../../lib/stores/coordination/etcd/etcd-client.js';
 import { ownClient as zookeeperClient } from '../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { ownClient as redisClient } from '../../lib/stores/redis/client/driver-factory.js';
+import { readClientSettings } from '../../lib/stores/redis/client/redis-address.js';
 import { ownPool as mysqlPool } from '../../lib/stores/sql/mysql/mysql-driver.js';
 import { ownPool as postgresPool } from '../../lib/stores/sql/postgres/postgres-driver.js';
 import { loadDriver } from '../../lib/stores/sql/sqlite/sqlite-driver.js';
 
+const redisSettings = { ...readClientSettings('redis://localhost', {}, 'redisStore'), connectTimeout: 100 };
 const etcd = { hosts: ['localhost:2379'], credentials: undefined, options: {} };
 
 /** Each case: the feature, its package, the error when that is missing, and a call that loads it. */
@@ -17,18 +19,13 @@ const uses: [callSite: string, name: string, advice: RegExp, use: (library: Opti
     'redisStore',
     'redis',
     /Install ioredis or redis, or pass a client/,
-    (redis) =>
-      redisClient(
-        { url: 'redis://localhost', options: {}, connectTimeout: 100 },
-        { ioredis: failing('ioredis'), redis },
-      ),
+    (redis) => redisClient(redisSettings, { ioredis: failing('ioredis'), redis }),
   ],
   [
     'redisStore',
     'ioredis',
     /Install ioredis or redis, or pass a client/,
-    (ioredis) =>
-      redisClient({ url: 'redis://localhost', options: {}, connectTimeout: 100 }, { ioredis, redis: failing('redis') }),
+    (ioredis) => redisClient(redisSettings, { ioredis, redis: failing('redis') }),
   ],
   ['postgresStore', 'pg', /Install pg, or pass a pool/, (library) => postgresPool({}, () => undefined, library)],
   ['mysqlStore', 'mysql2', /Install mysql2, or pass a pool/, (library) => mysqlPool({}, library)],
@@ -125,7 +122,7 @@ it('uses redis if the installed ioredis is too old', async () => {
     ioredis: { name: 'ioredis', exports: 'Redis', minimum, load: async () => ({ names: {} }) },
     redis: { name: 'redis', exports: 'createClient', load: async () => ({ names: { createClient: () => client } }) },
   };
-  expect(await redisClient({ url: 'redis://localhost', options: {}, connectTimeout: 100 }, packages)).toBe(client);
+  expect(await redisClient(redisSettings, packages)).toBe(client);
 });
 
 it('accepts every version of an optional peer, so that none can block an installation', () => {

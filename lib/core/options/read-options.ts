@@ -14,6 +14,8 @@ interface OptionsShape {
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
 }
 
+const UNSET_VARIABLE = 'Check the variable that it comes from. If ConfigModule loads it, read it in forRootAsync()';
+
 type Given = Readonly<Record<string, unknown>>;
 
 /** Option names that other libraries use for a server address or its parts. */
@@ -62,10 +64,25 @@ export function requireOptions(options: unknown, callSite: string, example: stri
 
 /** @throws LockOptionsError unless exactly one of the two options is set */
 export function requireOne(given: Given, [first, second]: readonly [string, string], shape: OptionsShape): void {
+  const { callSite, example } = shape;
   if ((given[first] === undefined) !== (given[second] === undefined)) return;
-  if (given[first] === undefined) refuseInstance(given, shape);
-  const problem = given[first] === undefined ? `neither ${first} nor ${second} is` : `both ${first} and ${second} are`;
-  throw optionError(shape.callSite, `${problem} given. Give one: ${shape.example}`);
+  if (given[first] !== undefined)
+    throw optionError(callSite, `both ${first} and ${second} are given. Give one: ${example}`);
+  refuseInstance(given, shape);
+  const problems = [
+    ...(first in given ? [undefinedObject(first)] : []),
+    ...(second in given ? [`${second} is undefined. ${UNSET_VARIABLE}`] : []),
+  ];
+  const problem = problems.join('. Likewise, ') || `neither ${first} nor ${second} is given`;
+  throw optionError(callSite, `${problem}. Give one: ${example}`);
+}
+
+/** Describes an option that is written, but whose object, such as a client or a pool, does not exist. */
+export function undefinedObject(name: string): string {
+  return (
+    `${name} is undefined. The options are read before any onModuleInit(), so if that hook creates it, ` +
+    'create it in a constructor or in a factory provider instead'
+  );
 }
 
 /** Rejects unknown options, so that a misspelt one is not silently ignored. */

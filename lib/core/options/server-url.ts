@@ -26,21 +26,32 @@ export function serverUrl(allowed: ServerUrl): Rule<string> {
   };
 }
 
+const CHECK_VARIABLE = 'Check the variable that it comes from';
+
 /**
- * Validates `host` and `port` in the options of a client. The clients replace a missing one with localhost or their
- * default port, so an unset environment variable would lead to another server. `port` may be left out.
+ * Validates `host` in the options of a client. The clients replace a missing one with localhost, so an unset
+ * environment variable would lead to another server.
  *
- * @param name the name of the options, for errors
  * @throws LockOptionsError
  */
-export function requireHostAndPort(options: Readonly<Record<string, unknown>>, name: string, callSite: string): void {
-  const { host, port } = options;
-  const wrong = (problem: string) => optionError(callSite, `${name}.${problem}. Check the variable that it comes from`);
-  if (typeof host !== 'string' || host.trim() === '') throw wrong(`host is ${show(host)}, but must name the server`);
-  // A URL is not shown, because it may contain a password.
-  if (host.includes('://')) throw wrong('host is a URL, but must be a host name or an IP address');
-  if (!('port' in options) || (/^[1-9]\d*$/.test(String(port)) && Number(port) <= MAX_PORT)) return;
-  throw wrong(`port is ${show(port)}, but must be a number from 1 to ${MAX_PORT}, or be left out`);
+export function requireHost(host: unknown, name: string, callSite: string): string {
+  const wrong = (problem: string) => optionError(callSite, `${name} ${problem}. ${CHECK_VARIABLE}`);
+  if (typeof host !== 'string' || host.trim() === '') throw wrong(`is ${show(host)}, but must name the server`);
+  // These are not shown, because they may contain a password.
+  if (host.includes('://')) throw wrong('is a URL, but must be a host name or an IP address');
+  // For pg, a host that starts with a slash is the folder of a socket.
+  if (/^[^/].*[@,=]/s.test(host)) throw wrong("contains '@', ',' or '=', but must be a host name or an IP address");
+  return host;
+}
+
+/**
+ * Validates `port` in the options of a client, which would replace an invalid one with its default port.
+ * @throws LockOptionsError
+ */
+export function requirePort(port: unknown, name: string, callSite: string): number {
+  if (/^[1-9]\d*$/.test(String(port)) && Number(port) <= MAX_PORT) return Number(port);
+  const problem = `${name} is ${show(port)}, but must be a number from 1 to ${MAX_PORT}, or be left out`;
+  throw optionError(callSite, `${problem}. ${CHECK_VARIABLE}`);
 }
 
 function problemOf(text: string, { protocols, hostless, problem }: ServerUrl): string | undefined {

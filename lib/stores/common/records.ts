@@ -31,5 +31,6 @@ export function readRecordOptions<Options extends object, Settings>(
   const [lockOnly] = entries.find(([name]) => LOCK_ONLY.includes(name)) ?? [];
   if (lockOnly !== undefined)
     throw optionError(callSite, `${lockOnly} is an option of the lock store, but not of records. Remove it`);
-  return read({ ...defaults, ...Object.fromEntries(entries) } as Options, callSite);
+  // The options that are undefined are kept, so that an error can name them.
+  return read({ ...given, ...defaults, ...Object.fromEntries(entries) }, callSite);
 }

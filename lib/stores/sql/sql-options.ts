@@ -2,7 +2,8 @@ import { unescape } from 'node:querystring';
 import {
   isObject,
   optionError,
-  requireHostAndPort,
+  requireHost,
+  requirePort,
   rules,
   serverUrl,
   type Duration,
@@ -90,9 +91,34 @@ export function connection(
         `the driver would ignore ${name}.${ignored}. Pass the URL as ${name}, or as ${name}.${urlOption}`,
       );
     }
-    if (!config[urlOption]) requireAddress(config, name, callSite);
-    return copyOf(config);
+    if (!config[urlOption]) {
+      requireAddress(config, name, callSite);
+      return copyOf(config);
+    }
+    const text = normalize(readUrl(config[urlOption], `${name}.${urlOption}`, callSite));
+    refuseContradiction(config, parseAddress(text), urlOption, name, callSite);
+    return Object.assign(copyOf(config), { [urlOption]: text });
   };
+}
+
+/** Refuses a second address beside a URL. mysql2 prefers the options, and pg ignores even those that the URL lacks. */
+function refuseContradiction(
+  config: DriverConfig,
+  url: Address,
+  urlOption: UrlOption,
+  name: string,
+  callSite: string,
+): void {
+  // The port that pg uses for a URL without one.
+  const inUrl = urlOption === 'connectionString' ? { ...url, port: url.port || 5432 } : url;
+  const contradicts = (part: 'host' | 'port' | 'database'): boolean => {
+    const option = config[part] as Address[typeof part];
+    const isCompleted = !inUrl[part] && urlOption === 'uri';
+    return Boolean(option) && !isCompleted && String(option) !== unescape(String(inUrl[part])).replace(/^\[|\]$/g, '');
+  };
+  const part = (['host', 'port', 'database'] as const).find(contradicts);
+  if (part === undefined) return;
+  throw optionError(callSite, `${name}.${part} differs from ${name}.${urlOption}. Set it only in the URL`);
 }
 
 /**
@@ -107,8 +133,9 @@ function requireAddress(config: DriverConfig, name: string, callSite: string): v
   };
   requireSet('database');
   if (config['socketPath'] || config['stream']) return;
-  if ('host' in config) requireHostAndPort(config, name, callSite);
+  if ('host' in config) requireHost(config['host'], `${name}.host`, callSite);
   else [...URL_OPTIONS, 'socketPath'].forEach(requireSet);
+  if ('port' in config) requirePort(config['port'], `${name}.port`, callSite);
 }
 
 type Address = Partial<

@@ -72,7 +72,7 @@ describe.each([...servers])('on Redis %s', (version, server) => {
 
   it('redisStore works within the keys of the application if they match the keyPrefix', async () => {
     await allow('~shop:*');
-    await use(redisStore({ url, options: { keyPrefix: 'shop:' }, ...patient }));
+    await use(redisStore({ client: new Redis(url, { keyPrefix: 'shop:', lazyConnect: true }), ...patient }));
   });
 
   it('redlockStore({ redlock }) works without the dangerous commands, and names the keys that it lacks', async () => {

@@ -72,7 +72,9 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
 
   it('reports an empty string', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
 
-  it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', '://host?a=b@c'])(
+  // Redis URLs have no parameter whose value may contain an '@'.
+  const withQuery = protocol === 'redis' ? [] : ['://host?a=b@c'];
+  it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', ...withQuery])(
     '%s is accepted',
     (url) => {
       expect(() => make(protocol + url)).not.toThrow();

@@ -6,6 +6,7 @@ import { createClient, createClientPool, createCluster, createSentinel } from 'r
 import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
 import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
+import { readClientSettings } from '../../../lib/stores/redis/client/redis-address.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { readRedisOptions } from '../../../lib/stores/redis/store/redis-options.js';
 
@@ -24,7 +25,7 @@ function refusal(options: unknown): Error {
 describe('the options of redisStore', () => {
   it('have sensible defaults', () => {
     expect(readRedisOptions({ url })).toEqual({
-      source: { url, options: {} },
+      source: { address: { server: { host: 'localhost', port: 6379, family: 0 }, db: 0 }, options: {} },
       waitReplicas: undefined,
       isFailoverAcknowledged: false,
       prefix: 'lock',
@@ -100,7 +101,7 @@ describe('a client created by the store', () => {
   const missing = Object.assign(new Error("Cannot find package 'ioredis'"), { code: 'ERR_MODULE_NOT_FOUND' });
   const ioredis = loaded('ioredis', 'Redis', { failure: missing });
   const redis = loaded('redis', 'createClient', { names: { createClient } });
-  const settings = { url, options: {}, connectTimeout: 100 };
+  const settings = { ...readClientSettings(url, { password: 'hunter2' }, 'redisStore'), connectTimeout: 100 };
 
   it('uses ioredis if it is installed', async () => {
     expect(await ownClient(settings)).toBeInstanceOf(Redis);
@@ -122,10 +123,7 @@ describe('a client created by the store', () => {
   });
 
   it('does not reveal the password if its library rejects the options', async () => {
-    const made = ownClient(
-      { ...settings, url: 'redis://user:hunter2@localhost', options: { socket: { tls: true } } },
-      { ioredis, redis },
-    );
+    const made = ownClient({ ...settings, options: { RESP: 2, clientSideCache: {} } }, { ioredis, redis });
     const error = await made.catch((reason: unknown) => reason);
     expect(error).toMatchObject({ code: 'LOCK_OPTIONS' });
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2');

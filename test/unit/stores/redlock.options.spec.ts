@@ -22,7 +22,10 @@ function refusal(options: unknown): Error {
 describe('the options of redlockStore', () => {
   it('have the documented defaults', () => {
     expect(readRedlockOptions({ urls })).toEqual({
-      sources: urls.map((url) => ({ url, options: {} })),
+      sources: ['a', 'b', 'c'].map((host) => ({
+        address: { server: { host, port: 6379, family: 0 }, db: 0 },
+        options: {},
+      })),
       prefix: 'lock:',
       nodeTimeout: 200,
       pollInterval: 1_000,

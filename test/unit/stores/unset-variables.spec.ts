@@ -4,6 +4,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 
@@ -72,9 +73,82 @@ it('SQL options need only one of their addresses, and pg may read its own variab
 
 it.each([
   [{ socket: { host: 'cache' } }, '{ options: { host, port, password } }'],
-  [{ host: 'cache', socket: { tls: true } }, 'options.socket is an option of node-redis'],
-  [{ host: 'cache', database: 2 }, 'options.database is an option of node-redis'],
+  [{ host: 'cache', socket: { tls: true } }, 'options.socket does not mean the same'],
+  [{ host: 'cache', database: 2 }, 'options.database does not mean the same'],
   [{ host: 'cache', db: NaN }, 'options.db is NaN'],
 ])('the Redis options %j are refused, because a client would ignore a part of the address', (options, message) => {
   expect(() => redisStore({ options })).toThrow(refusal(message));
+});
+
+it.each<[string, (options: object) => unknown]>([
+  ['client', redisStore],
+  ['client', redisRecords],
+  ['clients', redlockStore],
+  ['redlock', redlockStore],
+  ['pool', postgresStore],
+  ['pool', postgresRecords],
+  ['pool', mysqlStore],
+  ['pool', mysqlRecords],
+  ['database', sqliteStore],
+  ['database', sqliteRecords],
+  ['client', etcdStore],
+  ['client', zookeeperStore],
+])('an undefined %s of %p is named, with the likely reason', (name, create) => {
+  const message = `${name} is undefined. The options are read before any onModuleInit()`;
+  expect(() => create({ [name]: undefined })).toThrow(refusal(message));
+});
+
+it('an undefined client of one Redlock node is named, with the likely reason', () => {
+  const clients = [undefined as never];
+  expect(() => redlockStore({ clients })).toThrow(refusal('clients[0] is undefined. The options are read before'));
+});
+
+it.each<[string, (options: object) => unknown]>([
+  ['url', redisRecords],
+  ['urls', redlockStore],
+  ['connection', postgresStore],
+  ['filename', sqliteStore],
+  ['hosts', etcdStore],
+  ['connectionString', zookeeperStore],
+])('an undefined %s of %p is named, with the likely reason', (name, create) => {
+  expect(() => create({ [name]: undefined })).toThrow(refusal(`${name} is undefined. Check the variable`));
+});
+
+describe.each([
+  ['postgres', 'connectionString', postgresStore],
+  ['mysql', 'uri', mysqlRecords],
+])('a URL in the options of %s', (scheme, name, create) => {
+  const url = `${scheme}://app:hunter2@db:1234/shop`;
+
+  it.each([
+    [{ [name]: 'app:hunter2@db/shop' }, `connection.${name} must begin with`],
+    [{ [name]: `${scheme}://app:hunter2/x@db/shop` }, `connection.${name} cannot be parsed`],
+    [{ [name]: url, host: 'other' }, 'connection.host differs from'],
+    [{ [name]: url, port: 4321 }, 'connection.port differs from'],
+    [{ [name]: url, database: 'other' }, 'connection.database differs from'],
+  ])('is validated like any other: %j', (connection, message) => {
+    expect(() => create({ connection })).toThrow(refusal(message));
+    expect(() => create({ connection })).not.toThrow('hunter2');
+  });
+
+  it('may be repeated by them', () => {
+    expect(() => create({ connection: { [name]: url, host: 'db', port: 1234, database: 'shop' } })).not.toThrow();
+  });
+});
+
+it('options complete a URL for mysql2, and are refused where pg would ignore them', () => {
+  mysqlStore({ connection: { uri: 'mysql://db', database: 'shop' } });
+  postgresStore({ connection: { connectionString: 'postgres://db/shop', port: 5432 } });
+  const connection = { connectionString: 'postgres://db', database: 'shop' };
+  expect(() => postgresStore({ connection })).toThrow(refusal('Set it only in the URL'));
+});
+
+it('a MySQL URL needs a host or a socket', () => {
+  mysqlStore({ connection: 'mysql:///shop?socketPath=/run/mysqld.sock' });
+  expect(() => mysqlStore({ connection: 'mysql:///shop' })).toThrow(refusal('connection has no host'));
+});
+
+it.each(['hosts', 'auth', 'credentials'])('etcd refuses %s among the options of its client', (name) => {
+  const create = () => etcdStore({ hosts: 'http://etcd:2379', options: { [name]: {} } });
+  expect(create).toThrow(refusal(`Set ${name} beside options`));
 });

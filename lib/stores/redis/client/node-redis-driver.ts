@@ -1,7 +1,9 @@
+import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { appliedKeyPrefix } from './node-redis-internals.js';
 import type { NodeRedisClient, NodeRedisGroup, Subscribable } from './redis-client.js';
 import {
   listenTo,
+  pingMasters,
   reconnectDelay,
   type ConnectionListener,
   type Receive,
@@ -11,6 +13,9 @@ import {
 } from './redis-driver.js';
 
 const NO_MAPPING = {};
+
+/** Well below the few minutes after which a NAT gateway forgets a silent connection. */
+const KEEP_ALIVE_MS = 10_000;
 
 interface NodeRedisOptions {
   /** It exists from node-redis 6.1 on. */
@@ -56,6 +61,7 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
 
   #isOpeningSocket = false;
   #isDestroyed = false;
+  #pings: Timer | undefined;
 
   constructor(template: NodeRedisClient) {
     super(duplicate(template));
@@ -96,6 +102,7 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   start(): void {
     if (this.client.isOpen) return;
     this.#isOpeningSocket = true;
+    if (this.#options.socket?.tls) this.#pings ??= keepPinging(this);
     this.client.connect().catch(() => undefined);
   }
 
@@ -123,6 +130,7 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
 
   destroy(): void {
     this.#isDestroyed = true;
+    this.#pings?.cancel();
     // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout bounds
     // the wait.
     if (this.#isOpeningSocket) return;
@@ -155,6 +163,28 @@ class NodeRedisSubscriber extends NodeRedisDriver implements Subscriber {
   }
 }
 
+/**
+ * Keeps connections from being idle, until it is cancelled. node-redis leaves TCP keep-alive to `tls.connect()`, which
+ * ignores it on Node 20 and 22. Its own `pingInterval` cannot be set for the nodes of a cluster, and reports a failed
+ * PING as an error of the connection.
+ */
+export function keepPinging(driver: RedisDriver): Timer {
+  let timer: Timer | undefined;
+  const ping = async (): Promise<void> => {
+    // Requests report an outage.
+    if (driver.ready) await pingMasters(driver).catch(() => undefined);
+    timer &&= schedule();
+  };
+  const schedule = (): Timer => systemClock.after(KEEP_ALIVE_MS, () => void ping());
+  timer = schedule();
+  return {
+    cancel() {
+      timer?.cancel();
+      timer = undefined;
+    },
+  };
+}
+
 /** Returns a view of the client that ignores the user's type mapping. */
 export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(client: C): C {
   return client.withTypeMapping(NO_MAPPING) as C;
@@ -170,7 +200,7 @@ function duplicate(client: NodeRedisClient): NodeRedisClient {
     socket: {
       ...(client.options as NodeRedisOptions | undefined)?.socket,
       keepAlive: true,
-      keepAliveInitialDelay: 10_000,
+      keepAliveInitialDelay: KEEP_ALIVE_MS,
       socketTimeout: undefined,
       reconnectStrategy: (attempt: number) => reconnectDelay(attempt + 1),
     },

@@ -1,8 +1,8 @@
 import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../../core/deadline.js';
-import { NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
-import { appliedKeyPrefix } from './node-redis-internals.js';
+import { keepPinging, NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
+import { appliedKeyPrefix, rootNodesOf } from './node-redis-internals.js';
 import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';
 import {
   listenTo,
@@ -16,8 +16,16 @@ import {
 
 const CONNECT_TIMEOUT_MS = 10_000;
 
+// A cluster client asks its root nodes in turn, and by default waits without limit for one that is silent.
+const ROOT_NODE_TIMEOUTS = { connectTimeout: 1_500, socketTimeout: 1_500 };
+
 // A single connection to the master keeps commands in order. Replicas are not used.
 const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false };
+
+// duplicate() can replace these options, but not read or extend them.
+const SILENT_SENTINEL_HINT =
+  'waited for a reply. node-redis skips a silent sentinel only with ' +
+  'sentinelClientOptions: { socket: { connectTimeout: 1500, socketTimeout: 1500 }, pingInterval: 500 }';
 
 /**
  * Drives a duplicate of the user's node-redis Sentinel or Cluster client. The driver retries the first connection
@@ -31,6 +39,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   #isConnecting = false;
   #isDestroyed = false;
   #retryTimer: Timer | undefined;
+  #pings: Timer | undefined;
 
   constructor(
     private readonly template: NodeRedisGroup,
@@ -43,6 +52,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
 
   get address(): string {
     return this.clustered ? 'a cluster' : 'a sentinel';
+  }
+
+  get silenceHint(): string | undefined {
+    return this.clustered ? undefined : SILENT_SENTINEL_HINT;
   }
 
   get keyPrefix(): string | undefined {
@@ -63,7 +76,10 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   start(): void {
-    if (!this.#isConnecting && !this.#isDestroyed && !this.#client.isOpen) void this.#connect(1);
+    if (this.#isConnecting || this.#isDestroyed || this.#client.isOpen) return;
+    // These clients do not reveal whether they use TLS. The subscription is tested whenever a caller waits.
+    if (!this.isSubscriber) this.#pings ??= keepPinging(this);
+    void this.#connect(1);
   }
 
   listen(listener: ConnectionListener): () => void {
@@ -131,20 +147,29 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     if (this.#isDestroyed) return;
     this.#isDestroyed = true;
     this.#retryTimer?.cancel();
+    this.#pings?.cancel();
     this.#events.emit('end');
     discard(this.#client);
   }
 
   #createClient(): NodeRedisSubscribable<NodeRedisGroup> {
-    const cluster = this.isSubscriber ? { minimizeConnections: true } : {};
     const client = this.template.duplicate(
-      this.clustered ? cluster : SENTINEL,
+      this.clustered ? this.#clusterOptions() : SENTINEL,
     ) as NodeRedisSubscribable<NodeRedisGroup>;
     // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
     if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
     client.on('ready', () => this.#emit(client, 'ready'));
     client.on('error', (error) => this.#emit(client, 'error', error));
     return client;
+  }
+
+  #clusterOptions(): object {
+    // The options of a root node apply only to the connection that reads the slot map.
+    const rootNodes = rootNodesOf(this.template)?.map((node) => ({
+      ...node,
+      socket: { ...ROOT_NODE_TIMEOUTS, ...node.socket },
+    }));
+    return { ...(rootNodes && { rootNodes }), ...(this.isSubscriber && { minimizeConnections: true }) };
   }
 
   #emit(client: NodeRedisSubscribable<NodeRedisGroup>, event: 'ready' | 'error', error?: unknown): void {

@@ -1,6 +1,7 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import {
+  pingMasters,
   reconnectDelay,
   type ConnectionListener,
   type Receive,
@@ -72,6 +73,10 @@ export class RecoveringDriver implements RedisDriver {
     return this.#current.address;
   }
 
+  get silenceHint(): string | undefined {
+    return this.#current.silenceHint;
+  }
+
   get keyPrefix(): string | undefined {
     return this.#current.keyPrefix;
   }
@@ -127,7 +132,7 @@ export class RecoveringDriver implements RedisDriver {
     const current = this.#current;
     if (!this.#canReplace || !current.ready) return;
     let isSilent = true;
-    ping(current).then(
+    pingMasters(current).then(
       () => (isSilent = false),
       // A client whose socket has closed reconnects by itself. A cluster client even stays ready meanwhile.
       (error: unknown) => (isSilent = current.ready && isTimeout(error)),
@@ -195,7 +200,7 @@ export class RecoveringDriver implements RedisDriver {
       const candidate = (this.#candidate = this.create());
       const readiness = new Readiness(candidate);
       await readiness.wait({ timeout }).finally(() => readiness.close());
-      await within(ping(candidate), timeout, 'PING');
+      await within(pingMasters(candidate), timeout, 'PING');
       return candidate;
     } catch {
       // Requests report the outage.
@@ -218,10 +223,6 @@ export class RecoveringDriver implements RedisDriver {
     this.onReplaced?.();
     discard(old);
   }
-}
-
-async function ping(driver: RedisDriver): Promise<void> {
-  await Promise.all((await driver.masters()).map((node) => node.command('PING')));
 }
 
 function discard(driver: RedisDriver): void {

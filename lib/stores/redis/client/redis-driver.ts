@@ -54,6 +54,8 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly address: string;
   /** The library's name for the connection state, for messages. */
   readonly status: string;
+  /** Advice for a connection attempt that gets no reply, if the client has a likely cause of its own. */
+  readonly silenceHint?: string | undefined;
 
   /** Returns the node that serves `key` according to the client's slot map. */
   node(key: string): Promise<RedisNode>;
@@ -86,6 +88,11 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
  */
 export function reconnectDelay(attempt: number): number {
   return Math.min(attempt * 100, 2_000);
+}
+
+/** Resolves when every master has replied to a PING. */
+export async function pingMasters(driver: RedisDriver): Promise<void> {
+  await Promise.all((await driver.masters()).map((node) => node.command('PING')));
 }
 
 /** Adds a connection listener to a client of either library. Returns a function that removes it. */

@@ -163,7 +163,7 @@ export class Readiness {
     const cause = sanitized(this.#lastError);
     const why = cause === undefined ? '' : `: ${cause.message}`;
     const silent = cause === undefined || /time-?d?\s?out|ETIMEDOUT/i.test(cause.message);
-    const waited = silent ? `; ${this.#silenceHint}` : '';
+    const waited = silent ? `; ${this.driver.silenceHint ?? this.#silenceHint}` : '';
     return new LockStoreError(
       `redis at ${this.driver.address} is not reachable (status ${this.driver.status})${why}${waited}`,
       { cause },

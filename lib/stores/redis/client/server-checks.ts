@@ -88,17 +88,12 @@ export async function requireSameDatabase(
 
   // A client without an offline queue refuses commands until it is ready.
   const deadline = systemClock.now() + timeout;
-  while (stateOf(client) === 'connecting') {
-    if (systemClock.now() > deadline) {
-      throw new LockStoreError(
-        `redis at ${address} is reachable, but the client has not connected within ${Math.round(timeout)} ms, ` +
-          'so its database cannot be checked. Wait for the client, or increase connectTimeout.',
-      );
-    }
+  while (stateOf(client) === 'connecting' && systemClock.now() < deadline) {
     await Promise.all([renewProbe(), sleep(systemClock, CLIENT_POLL_MS, { keepAlive: false })]);
   }
-  // Without a connection, only the options count. A command would also connect a lazy client.
-  if (stateOf(client) === 'closed') return;
+  // Without a connection, only the options count. A command would also connect a lazy client. One that is still
+  // connecting may be waiting for a silent sentinel, which must not keep the application from starting.
+  if (stateOf(client) !== 'ready') return;
 
   try {
     const { source: lua } = existsScript;

@@ -3,14 +3,15 @@ import {
   readOptions,
   requireOptions,
   rules,
-  serverUrl,
+  undefinedObject,
   type Duration,
   type Rule,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
+import type { ClientSource } from '../client/driver-factory.js';
+import { readClientSettings, redisUrl } from '../client/redis-address.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
@@ -35,7 +36,7 @@ export interface RedlockStoreOptions {
    * of its clients.
    */
   readonly redlock?: RedlockInstance | undefined;
-  /** Additional options for the clients created from `urls`, such as `tls`, in the format of the client library. */
+  /** Additional options for the clients created from `urls`, such as `tls`, as for `redisStore()`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
    * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`,
@@ -68,11 +69,18 @@ const SHAPE = {
   onlyWithAddress: { options: 'Clients have their own' },
 } as const;
 
+const supportedClient = rules.must<RedisClient>(
+  ACCEPTED_CLIENTS,
+  (client) => clientProblem(client) ?? sentinelProblem(client),
+);
+const nodeClient: Rule<RedisClient> = (value, name, callSite) => {
+  if (value === undefined) throw optionError(callSite, undefinedObject(name));
+  return supportedClient(value, name, callSite);
+};
+
 const RULES = {
-  clients: rules.optional(
-    nodes(rules.must<RedisClient>(ACCEPTED_CLIENTS, (client) => clientProblem(client) ?? sentinelProblem(client))),
-  ),
-  urls: rules.optional(nodes(serverUrl(REDIS_URL))),
+  clients: rules.optional(nodes(nodeClient)),
+  urls: rules.optional(nodes(redisUrl)),
   redlock: rules.optional(clientsOfInstance),
   options: rules.withDefault({}, rules.object),
   prefix: rules.optional(rules.text('a string without braces or spaces', /^[^{}\s\p{Cs}]*$/u)),
@@ -103,13 +111,18 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
       `both redlock and ${conflict} are given. Remove ${conflict}: the instance has its own clients`,
     );
   }
+  if (!hasInstance && raw['clients'] === undefined && raw['urls'] === undefined && 'redlock' in raw) {
+    throw optionError(CALL_SITE, undefinedObject('redlock'));
+  }
   const shape = hasInstance ? { callSite: CALL_SITE, example: SHAPE.example } : SHAPE;
   const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
   return {
     ...settings,
     prefix: prefix ?? (hasInstance ? '' : 'lock:'),
     database: databaseOfInstance(raw['redlock']),
-    sources: clients?.map((client) => ({ client })) ?? urls.map((url) => ({ url, options })),
+    sources:
+      clients?.map((client) => ({ client })) ??
+      urls.map((url, index) => readClientSettings(url, options, CALL_SITE, `urls[${index}]`)),
   };
 }
 

@@ -3,16 +3,15 @@ import {
   nested,
   optionError,
   readOptions,
-  requireHostAndPort,
   rules,
-  serverUrl,
   type Duration,
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { REDIS_URL, type ClientSource } from '../client/driver-factory.js';
+import type { ClientSource } from '../client/driver-factory.js';
 import { appliedKeyPrefix } from '../client/node-redis-internals.js';
+import { readClientSettings, redisUrl } from '../client/redis-address.js';
 import {
   ACCEPTED_GROUPS,
   groupProblem,
@@ -35,14 +34,17 @@ export interface RedisStoreOptions {
    */
   readonly client?: RedisClient | RedisGroup | undefined;
   /**
-   * A `redis://` or `rediss://` URL. The store creates its own ioredis or node-redis client, and closes it at shutdown.
+   * A `redis://` or `rediss://` URL, whose query may have `db` and `family`. The store creates its own ioredis or
+   * node-redis client, and closes it at shutdown.
    */
   readonly url?: string | URL | undefined;
   /**
-   * Without `url`: the address, as `{ host, port, username, password, db, tls }`. These have the format of ioredis, and
-   * also work with node-redis. `port` defaults to 6379 if it is left out, and may be a string.
+   * Without `url`: the address, as `{ host, port, family, username, password, db, tls }`. These have the format of
+   * ioredis, and mean the same with node-redis. `port` defaults to 6379 if it is left out, and may be a string. With
+   * `url`, they add what it lacks, and must not contradict it.
    *
-   * With `url`, they add what it lacks. All other options have the format of the installed client library.
+   * Other options that affect the server, the key names or the credentials, such as `socket`, `database` and
+   * `keyPrefix`, are refused. The remaining ones have the format of the installed client library.
    */
   readonly options?: object | undefined;
   /** The prefix of all keys and channels. Processes with the same prefix share their locks. @default 'lock' */
@@ -88,7 +90,7 @@ const replicas = nested('{ count, timeout } or false', {
 });
 const RULES = {
   client: rules.optional(rules.must<RedisClient | RedisGroup>(ACCEPTED_GROUPS, groupProblem)),
-  url: rules.optional(serverUrl(REDIS_URL)),
+  url: rules.optional(redisUrl),
   options: rules.withDefault({}, rules.object),
   prefix: rules.withDefault('lock', rules.text('a non-empty string without braces or spaces', /^[^{}\s\p{Cs}]+$/u)),
   commandTimeout: rules.durationOr(1_000),
@@ -112,31 +114,13 @@ export function readRedisOptions(given: RedisStoreOptions, callSite: string = SH
     isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
   const shape = isAddressInOptions ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
   const { client, url, options, waitReplicas, ...settings } = readOptions(shape, RULES, given);
-  if (isAddressInOptions) requireAddress(options, callSite);
   if (waitReplicas) refuseKeyPrefix(client);
   return {
     ...settings,
-    source: client === undefined ? { url, options } : { client },
+    source: client === undefined ? readClientSettings(url, options, callSite) : { client },
     waitReplicas: waitReplicas || undefined,
     isFailoverAcknowledged: waitReplicas !== undefined,
   };
-}
-
-/** @throws LockOptionsError unless `options` has an address that means the same to both client libraries */
-function requireAddress(options: Readonly<Record<string, unknown>>, callSite: string): void {
-  requireHostAndPort(options, 'options', callSite);
-  // ioredis ignores these, and would lock in another database or send the password without TLS.
-  const foreign = ['url', 'socket', 'database'].find((name) => options[name] !== undefined);
-  if (foreign !== undefined) {
-    throw optionError(
-      callSite,
-      `options.${foreign} is an option of node-redis, which cannot be combined with options.host. ` +
-        'Write { host, port, username, password, db, tls }, or pass a client',
-    );
-  }
-  const { db = 0 } = options;
-  if (/^\d+$/.test(String(db))) return;
-  throw optionError(callSite, `options.db is ${show(db)}, but must be the number of a database`);
 }
 
 function refuseKeyPrefix(client: object | undefined): void {

@@ -49,7 +49,13 @@ const RULES = {
   ),
   connection: rules.optional(
     connection(
-      { protocols: ['mysql:', 'mariadb:'], example: 'mysql://user:password@host:3306/database' },
+      {
+        protocols: ['mysql:', 'mariadb:'],
+        example: 'mysql://user:password@host:3306/database',
+        // mysql2 would connect to localhost.
+        problem: ({ hostname, searchParams }) =>
+          hostname || searchParams.has('socketPath') ? undefined : 'has no host',
+      },
       'uri',
       (url) => url.replace(/^mariadb:/i, 'mysql:'),
     ),

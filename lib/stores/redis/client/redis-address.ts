@@ -1,0 +1,232 @@
+// The client libraries read URLs and options differently, and which one is loaded depends on what is installed. They
+// therefore get only the result of this file, and never the user's URL.
+import { isObject, optionError, requireHost, requirePort, serverUrl, type Rule } from '../../../core/options/index.js';
+import { show } from '../../../utils/show.js';
+
+type Options = Readonly<Record<string, unknown>>;
+
+/** Everything that decides which server and database a client uses, as which user, and whether with TLS. */
+export interface RedisAddress {
+  readonly server:
+    { readonly host: string; readonly port: number; readonly family: number } | { readonly path: string };
+  readonly db: number;
+  readonly username: string | undefined;
+  readonly password: string | undefined;
+  /** The options of `tls.connect()`, or `undefined` without TLS. */
+  readonly tls: Options | undefined;
+}
+
+/** What a store creates its own client from. */
+export interface ClientSettings {
+  readonly address: RedisAddress;
+  /** The user's other options, in the format of the client library. */
+  readonly options: Options;
+}
+
+/** The parts of an address that one source gives. */
+interface Parts {
+  host?: string;
+  port?: number;
+  family?: number;
+  path?: string;
+  db?: number;
+  username?: string;
+  password?: string;
+  isTls?: boolean;
+}
+
+const DEFAULT_PORT = 6379;
+/** Both IPv4 and IPv6. Early versions of ioredis 5 default to IPv4. */
+const ANY_FAMILY = 0;
+
+/** The address of a Unix socket: `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
+const SOCKET_URL = /^(?:unix:\/\/([^/?#]*@)?)?(\/[^/@?#][^@?#]*)(?:\?db=(\d+))?$/;
+
+/** The query parameters of a URL, with their valid values. */
+const PARAMETERS = new Map([
+  ['db', /^\d+$/],
+  ['family', /^[046]$/],
+]);
+
+const PASS_CLIENT = 'Pass a client that has it';
+
+/** The options of one library that would change the address and that the other ignores, each with the fix. */
+const REFUSED_OPTIONS = {
+  url: 'Pass it beside options',
+  socket: 'Write host, port and tls directly in options, or pass a client',
+  database: 'Write options.db',
+  path: "Write it as a URL, such as 'unix:///run/redis.sock'",
+  keyPrefix: 'Use the prefix option of the store, or pass a client that has it',
+  credentialsProvider: PASS_CLIENT,
+  sentinels: PASS_CLIENT,
+  Connector: PASS_CLIENT,
+};
+
+/** The options in `tls` that would lead to another server, or that only ioredis reads. */
+const REFUSED_TLS_OPTIONS = ['path', 'socket', 'profile'];
+
+/** Validates the URL of a single Redis server. */
+export const redisUrl: Rule<string> = serverUrl({
+  protocols: ['redis:', 'rediss:'],
+  hostless: SOCKET_URL,
+  example: 'redis://user:password@host:6379/0, or rediss:// for TLS',
+  problem({ hostname, port, pathname, searchParams, hash }) {
+    if (hostname === '') return 'has no host';
+    // Azure's connection string has its password there.
+    if (/[,=]/.test(hostname)) return "has ',' or '=' in its host";
+    if (port === '0') return 'has the port 0';
+    if (!/^(\/\d*)?$/.test(pathname)) return 'must name the database by its number, such as /0, or omit it';
+    if (hash !== '') return "has a '#'. In a password, write it as %23";
+    const parameters = [...searchParams];
+    if (!parameters.every(([name, value]) => PARAMETERS.get(name)?.test(value))) {
+      return (
+        'may have only the query parameters db (a number) and family (0, 4 or 6). ' +
+        'For key names, use the prefix option of the store, and for other settings, options'
+      );
+    }
+    if (new Set(searchParams.keys()).size < parameters.length) return 'repeats a query parameter';
+    const databases = [pathname.slice(1), searchParams.get('db')].filter(Boolean).map(Number);
+    return new Set(databases).size > 1 ? 'names two databases' : undefined;
+  },
+});
+
+/**
+ * Merges a URL and the options that complete or replace it. Errors contain no credentials.
+ *
+ * @param url has passed {@link redisUrl}
+ * @param urlName the URL's option, for errors
+ * @throws LockOptionsError if a part of the address is malformed, has two values, or is known to only one library
+ */
+export function readClientSettings(
+  url: string | undefined,
+  given: Options,
+  callSite: string,
+  urlName = 'url',
+): ClientSettings {
+  const { host, port, family, db, username, password, tls, ...others } = given;
+  for (const [name, fix] of Object.entries(REFUSED_OPTIONS)) {
+    if (!isSet(others[name])) continue;
+    throw optionError(callSite, `options.${name} does not mean the same to ioredis and node-redis. ${fix}`);
+  }
+  if (url === undefined) {
+    requireHost(host, 'options.host', callSite);
+    if ('port' in given) requirePort(port, 'options.port', callSite);
+  }
+  const { host: tlsHost, port: tlsPort, family: tlsFamily, ...tlsOptions } = readTls(tls, callSite) ?? {};
+  const parts = merge(callSite, {
+    [urlName]: url === undefined ? {} : partsOfUrl(url, urlName, callSite),
+    options: {
+      ...readServer({ host, port, family }, 'options', callSite),
+      ...readLogin({ db, username, password }, callSite),
+      ...(isSet(tls) && { isTls: Boolean(tls) }),
+    },
+    'options.tls': readServer({ host: tlsHost, port: tlsPort, family: tlsFamily }, 'options.tls', callSite),
+  });
+  return {
+    address: {
+      server: serverOf(parts, urlName, callSite),
+      db: parts.db ?? 0,
+      ...credentialsOf(parts, callSite),
+      tls: parts.isTls ? tlsOptions : undefined,
+    },
+    options: Object.fromEntries(Object.entries(others).filter(([name]) => !(name in REFUSED_OPTIONS))),
+  };
+}
+
+function isSet(value: unknown): boolean {
+  return value !== undefined && value !== null && value !== '';
+}
+
+function partsOfUrl(text: string, name: string, callSite: string): Parts {
+  const decode = (part: string): string => {
+    try {
+      return decodeURIComponent(part);
+    } catch {
+      throw optionError(callSite, `${name} has a '%' that starts no escape sequence. Write it as %25`);
+    }
+  };
+  const [, credentials = '', path, socketDb = ''] = SOCKET_URL.exec(text) ?? [];
+  const url = new URL(path === undefined ? text : `redis://${credentials}localhost/${socketDb}`);
+  const { protocol, hostname, port, pathname, searchParams, username, password } = url;
+  const db = pathname.slice(1) || searchParams.get('db');
+  const family = searchParams.get('family');
+  return {
+    ...(path === undefined ? { host: hostname.replace(/^\[|\]$/g, '') } : { path: decode(path) }),
+    ...(port && { port: Number(port) }),
+    ...(family && { family: Number(family) }),
+    ...(db && { db: Number(db) }),
+    ...(username && { username: decode(username) }),
+    ...(password && { password: decode(password) }),
+    // `redis://` leaves the choice to the options.
+    ...(protocol === 'rediss:' && { isTls: true }),
+  };
+}
+
+function readServer({ host, port, family }: Options, name: string, callSite: string): Parts {
+  const parts: Parts = {};
+  if (isSet(host)) parts.host = requireHost(host, `${name}.host`, callSite);
+  if (isSet(port)) parts.port = requirePort(port, `${name}.port`, callSite);
+  if (!isSet(family)) return parts;
+  if (/^[046]$/.test(String(family))) return { ...parts, family: Number(family) };
+  throw optionError(callSite, `${name}.family is ${show(family)}, but must be 0, 4 or 6`);
+}
+
+function readLogin({ db, ...credentials }: Options, callSite: string): Parts {
+  const parts: Parts = {};
+  for (const name of ['username', 'password'] as const) {
+    const value = credentials[name];
+    if (!isSet(value)) continue;
+    if (typeof value !== 'string') throw optionError(callSite, `options.${name} must be a string`);
+    parts[name] = value;
+  }
+  if (/^\d+$/.test(String(db))) return { ...parts, db: Number(db) };
+  if (db === undefined || db === null) return parts;
+  throw optionError(callSite, `options.db is ${show(db)}, but must be the number of a database`);
+}
+
+function readTls(tls: unknown, callSite: string): Options | undefined {
+  if (!tls || tls === true) return undefined;
+  if (!isObject(tls) || Array.isArray(tls)) {
+    // A string is not shown, because it may be a private key.
+    const what = typeof tls === 'string' ? 'a string' : show(tls);
+    throw optionError(callSite, `options.tls is ${what}, but must be true, false or the options of tls.connect()`);
+  }
+  const refused = REFUSED_TLS_OPTIONS.find((name) => isSet(tls[name]));
+  if (refused === undefined) return tls;
+  throw optionError(
+    callSite,
+    `options.tls.${refused} does not mean the same to ioredis and node-redis. ${PASS_CLIENT}`,
+  );
+}
+
+/** @param sources the parts that each option gives */
+function merge(callSite: string, sources: Readonly<Record<string, Parts>>): Parts {
+  const merged = new Map<string, { readonly source: string; readonly value: unknown }>();
+  for (const [source, parts] of Object.entries(sources)) {
+    for (const [part, value] of Object.entries(parts) as [string, unknown][]) {
+      const earlier = merged.get(part) ?? { source, value };
+      merged.set(part, earlier);
+      if (earlier.value === value) continue;
+      const option = `${source}.${part === 'isTls' ? 'tls' : part}`;
+      throw optionError(callSite, `${option} contradicts ${earlier.source}. Set it in only one of them`);
+    }
+  }
+  return Object.fromEntries([...merged].map(([part, { value }]) => [part, value]));
+}
+
+function serverOf({ host, port, family, path }: Parts, urlName: string, callSite: string): RedisAddress['server'] {
+  if (path === undefined) return { host: host as string, port: port ?? DEFAULT_PORT, family: family ?? ANY_FAMILY };
+  if (host === undefined && port === undefined) return { path };
+  throw optionError(callSite, `${urlName} is a Unix socket, but options has a host or a port. Remove them`);
+}
+
+function credentialsOf({ username, password }: Parts, callSite: string): Pick<RedisAddress, 'username' | 'password'> {
+  if (password !== undefined) return { username, password };
+  if (username === undefined || username === 'default') return { username: undefined, password };
+  // ioredis would log in as that user, and node-redis would not log in. The name may be a misplaced password.
+  throw optionError(
+    callSite,
+    'the address has a user name but no password. Write redis://user:password@host, or redis://:password@host ' +
+      'for the default user. A user with nopass accepts any password',
+  );
+}
