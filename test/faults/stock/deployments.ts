@@ -18,9 +18,14 @@ import type { RedisLibrary, StoreConfig } from '../suite/stores.js';
 export const FAULTS = ['kill', 'freeze'] as const;
 export type Fault = (typeof FAULTS)[number];
 
+/** A server that can be frozen. */
+export type Member = Pick<TestServer, 'pause' | 'resume'>;
+
 export interface Deployment {
   /** The clients use these in turn. */
   readonly stores: readonly StoreConfig[];
+  /** The servers that a client may talk to. The deployment keeps working while one of them is frozen. */
+  readonly members: readonly Member[];
   /** Whether the server that fails has a key. Default: it has all. */
   serves?(key: string): Promise<boolean>;
   /** Kills or freezes the primary or leader for good. */
@@ -38,6 +43,8 @@ export interface Target {
 /** A primary behind one address does not fail over by itself. This is how long its operator takes. */
 const PROMOTION_DELAY_MS = 10_000;
 const LIBRARIES: readonly RedisLibrary[] = ['ioredis', 'node-redis'];
+/** What the Redis page advises for node-redis, which otherwise waits without limit for a silent sentinel. */
+export const SENTINEL_CLIENT_OPTIONS = { socket: { connectTimeout: 1_500, socketTimeout: 1_500 }, pingInterval: 500 };
 
 export const TARGETS: readonly Target[] = [
   { name: 'redis-sentinel', server: 'redis', deploy: sentinel },
@@ -75,7 +82,14 @@ async function sentinel(): Promise<Deployment> {
   }
   const sentinels = watchers.map(({ host, port }) => ({ host, port }));
   return {
-    stores: LIBRARIES.map((library) => ({ kind: 'sentinel', name, sentinels, library })),
+    stores: LIBRARIES.map((library) => ({
+      kind: 'sentinel',
+      name,
+      sentinels,
+      library,
+      sentinelClientOptions: SENTINEL_CLIENT_OPTIONS,
+    })),
+    members: [...watchers, ...replicas, primary],
     fail: (fault) => cause(fault, primary),
     stop: () => Promise.all([...watchers, primary, ...replicas].map((server) => server.stop())),
   };
@@ -87,6 +101,7 @@ async function cluster(): Promise<Deployment> {
   const primary = await servers.masterOfSlot(0);
   return {
     stores: LIBRARIES.map((library) => ({ kind: 'cluster', nodes: servers.nodes, library })),
+    members: servers.members.map(({ server }) => server),
     serves: async (key) => (await servers.masterOf(`{lock::${key}}`)) === primary,
     fail: (fault) => cause(fault, primary.server),
     stop: () => servers.stop(),
@@ -95,15 +110,18 @@ async function cluster(): Promise<Deployment> {
 
 function replicated(kind: 'redis' | 'postgres' | 'mysql', servers: ReplicatedServer): Deployment {
   const { url } = servers;
+  const fail = async (fault: Fault): Promise<void> => {
+    await cause(fault, servers.primary);
+    await sleep(PROMOTION_DELAY_MS);
+    // The promotion kills the old primary. The clients of a frozen one must not notice that.
+    if (fault === 'freeze') servers.proxy.halfOpen();
+    await servers.failover();
+  };
   return {
     stores: kind === 'redis' ? LIBRARIES.map((library) => ({ kind, url, library })) : [{ kind, url }],
-    async fail(fault) {
-      await cause(fault, servers.primary);
-      await sleep(PROMOTION_DELAY_MS);
-      // The promotion kills the old primary. The clients of a frozen one must not notice that.
-      if (fault === 'freeze') servers.proxy.halfOpen();
-      await servers.failover();
-    },
+    // Clients know only the primary, which does not come back.
+    members: [{ pause: () => fail('freeze'), resume: () => undefined }],
+    fail,
     stop: () => servers.stop(),
   };
 }
@@ -112,6 +130,7 @@ async function redlock(): Promise<Deployment> {
   const nodes = await startAll(3, () => RedisServer.start());
   return {
     stores: LIBRARIES.map((library) => ({ kind: 'redlock', urls: nodes.map(({ url }) => url), library })),
+    members: nodes,
     fail: (fault) => cause(fault, nodes[0]!),
     stop: () => Promise.all(nodes.map((node) => node.stop())),
   };
@@ -122,6 +141,7 @@ async function etcd(): Promise<Deployment> {
   const servers = await EtcdCluster.start({ args: ['--heartbeat-interval', '100', '--election-timeout', '1000'] });
   return {
     stores: [{ kind: 'etcd', urls: servers.urls }],
+    members: servers.members,
     fail: async (fault) => cause(fault, await servers.leader()),
     stop: () => servers.stop(),
   };
@@ -131,6 +151,7 @@ async function zookeeper(): Promise<Deployment> {
   const servers = await ZookeeperCluster.start({ config: SAMPLE_TIMING });
   return {
     stores: [{ kind: 'zookeeper', urls: servers.members.map(({ url }) => url) }],
+    members: servers.members,
     fail: async (fault) => cause(fault, await servers.leader()),
     stop: () => servers.stop(),
   };

@@ -1,15 +1,16 @@
 // Usage: npm run test:failover -- [--store NAME]
 //
-// Kills or freezes the primary or leader of each clustered store, with no timing option set on either side.
+// Kills or freezes the primary or leader of each clustered store, with no timing option set on either side. Then
+// starts new instances while each member is frozen in turn.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import type { RecordStore } from '../../../lib/idempotency/index.js';
-import { createLockService, LockErrorCode, isLockError, type StandaloneLockService } from '../../../lib/index.js';
+import { LockErrorCode, isLockError } from '../../../lib/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { tableOf } from '../suite/results.js';
-import { createRecords, createStore, type StoreConfig } from '../suite/stores.js';
+import { closeClients, type StoreConfig } from '../suite/stores.js';
 import { FAULTS, TARGETS, type Deployment, type Fault, type Target } from './deployments.js';
+import { Instance, startWithFrozenMembers, type Starts } from './starts.js';
 
 /** The clients start a second apart, so that the fault meets their leases at every point of a renewal interval. */
 const CLIENTS = 12;
@@ -19,7 +20,6 @@ const OBSERVATION_MS = 80_000;
 /** No call may fail during the last part of the observation. */
 const STEADY_MS = 10_000;
 const CALL_INTERVAL_MS = 250;
-const RECORD_TTL_MS = 30_000;
 
 interface Result {
   readonly target: string;
@@ -41,29 +41,29 @@ const TABLE = tableOf<Result>({
   Verdict: ({ passed }) => (passed ? 'passed' : 'FAILED'),
 });
 
+const STARTS_TABLE = tableOf<Starts & { readonly target: string }>({
+  Store: ({ target, config }) => ('library' in config ? `${target}, ${config.library}` : target),
+  'Failed starts': ({ failures, count }) => `${failures.length} of ${count}`,
+  'Slowest start': ({ slowest }) => `${(slowest / 1_000).toFixed(1)} s`,
+  Verdict: ({ failures }) => (failures.length === 0 ? 'passed' : `FAILED: ${String(failures[0])}`),
+});
+
 /** Holds one lock throughout, and makes short calls beside it. */
 class Client {
   overlaps = 0;
   lastFailure = -Infinity;
 
   private constructor(
-    readonly locks: StandaloneLockService,
-    private readonly records: RecordStore | undefined,
+    readonly instance: Instance,
     readonly held: { readonly key: string; readonly signal: AbortSignal },
     private readonly callKey: string,
   ) {}
 
   static async start(config: StoreConfig, deployment: Deployment): Promise<Client> {
-    const locks = await createLockService({
-      store: await createStore(config, false),
-      logger: false,
-      shutdownTimeout: 0,
-    });
-    const records = await createRecords(config);
-    await records?.open();
+    const instance = await Instance.start(config);
     const key = await affectedKey(deployment);
-    const { signal } = await locks.acquire(key);
-    return new Client(locks, records, { key, signal }, await affectedKey(deployment));
+    const { signal } = await instance.locks.acquire(key);
+    return new Client(instance, { key, signal }, await affectedKey(deployment));
   }
 
   /** Until `end`, locks a free key, writes records, and tries to take the key of `rival`. */
@@ -77,15 +77,12 @@ class Client {
       }
     };
     const { key, signal } = rival.held;
+    const { locks } = this.instance;
     await Promise.all([
-      repeat(() => this.locks.withLock(this.callKey, { wait: 0 }, () => undefined)),
-      repeat(() => this.locks.withLock(key, { wait: 0 }, () => (this.overlaps ||= Number(!signal.aborted)))),
-      repeat(async () => this.records?.acquire(randomUUID(), 'owner', 'fingerprint', RECORD_TTL_MS)),
+      repeat(() => locks.withLock(this.callKey, { wait: 0 }, () => undefined)),
+      repeat(() => locks.withLock(key, { wait: 0 }, () => (this.overlaps ||= Number(!signal.aborted)))),
+      repeat(() => this.instance.writeRecord()),
     ]);
-  }
-
-  async close(): Promise<void> {
-    await Promise.all([this.locks.close(), this.records?.close()]);
   }
 }
 
@@ -110,12 +107,12 @@ async function run(target: Target, fault: Fault): Promise<Result> {
     const lost = clients.filter(({ held }) => held.signal.aborted).length;
     const overlaps = clients.reduce((sum, client) => sum + client.overlaps, 0);
     const outage = Math.max(0, ...clients.map(({ lastFailure }) => lastFailure - start));
-    const { survivesFailover } = clients[0]!.locks.guarantees();
+    const { survivesFailover } = clients[0]!.instance.locks.guarantees();
     // Every held lock had been replicated, so even the stores that do not survive a failover may not grant one twice.
     const passed = overlaps === 0 && outage < OBSERVATION_MS - STEADY_MS && (lost === 0 || !survivesFailover);
     return { target: target.name, fault, lost, overlaps, outage, passed };
   } finally {
-    await Promise.all(clients.map((client) => client.close()));
+    await Promise.all(clients.map(({ instance }) => instance.close()));
     await deployment.stop();
   }
 }
@@ -141,6 +138,19 @@ for (const target of targets) {
     console.log(TABLE.row(result));
     results.push(result);
   }
+  closeClients();
 }
-// The Redis clients that the stores were given are still reconnecting.
-process.exit(results.every(({ passed }) => passed) ? 0 : 1);
+
+console.log(`\n${STARTS_TABLE.header}`);
+const starts: Starts[] = [];
+for (const target of targets) {
+  const deployment = await target.deploy();
+  for (const result of await startWithFrozenMembers(deployment).finally(() => deployment.stop())) {
+    console.log(STARTS_TABLE.row({ ...result, target: target.name }));
+    starts.push(result);
+  }
+}
+
+const hasPassed = results.every(({ passed }) => passed) && starts.every(({ failures }) => failures.length === 0);
+// A node-redis client that was connecting to a frozen server keeps its socket.
+process.exit(hasPassed ? 0 : 1);

@@ -7,6 +7,7 @@ import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
+import { attempt } from '../../../lib/utils/attempt.js';
 import type { Address } from '../../../tools/servers/redis/redis-cluster.js';
 
 export type RedisLibrary = 'ioredis' | 'node-redis';
@@ -14,7 +15,14 @@ export type RedisLibrary = 'ioredis' | 'node-redis';
 /** Tells a worker process which store to create. With a `library`, the store is given a client. */
 export type StoreConfig =
   | { readonly kind: 'redis'; readonly url: string; readonly library?: RedisLibrary }
-  | { readonly kind: 'sentinel'; readonly name: string; readonly sentinels: Address[]; readonly library: RedisLibrary }
+  | {
+      readonly kind: 'sentinel';
+      readonly name: string;
+      readonly sentinels: Address[];
+      readonly library: RedisLibrary;
+      /** Only for node-redis. */
+      readonly sentinelClientOptions?: object;
+    }
   | { readonly kind: 'cluster'; readonly nodes: Address[]; readonly library: RedisLibrary }
   | { readonly kind: 'redlock'; readonly urls: readonly string[]; readonly library?: RedisLibrary }
   | { readonly kind: 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
@@ -28,10 +36,9 @@ export type StoreConfig =
 export async function createStore(config: StoreConfig, shortSessions = true): Promise<LockStore> {
   switch (config.kind) {
     case 'redis':
-      return redisStore(await redisSource(config));
     case 'sentinel':
     case 'cluster':
-      return redisStore({ client: await (config.library === 'ioredis' ? ioredis(config) : nodeRedis(config)) });
+      return redisStore(await redisSource(config));
     case 'redlock': {
       const { urls, library } = config;
       return redlockStore(
@@ -56,10 +63,30 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
 
 /** Creates the store for idempotency records on the same server. */
 export async function createRecords(config: StoreConfig): Promise<RecordStore | undefined> {
-  if (config.kind === 'redis') return redisRecords(await redisSource(config));
-  if (config.kind === 'postgres') return postgresRecords({ connection: config.url });
-  if (config.kind === 'mysql') return mysqlRecords({ connection: config.url });
-  return undefined;
+  switch (config.kind) {
+    case 'redis':
+    case 'sentinel':
+    case 'cluster':
+      return redisRecords(await redisSource(config));
+    case 'postgres':
+      return postgresRecords({ connection: config.url });
+    case 'mysql':
+      return mysqlRecords({ connection: config.url });
+    default:
+      return undefined;
+  }
+}
+
+/** The clients that stores have been given. A store does not need its client once it is open. */
+const clients = new Set<{ disconnect(): unknown } | { destroy(): unknown }>();
+
+/** Closes the clients that stores have been given, which would otherwise reconnect for good. */
+export function closeClients(): void {
+  for (const client of clients) {
+    // node-redis throws or rejects if the client is closed already.
+    void attempt(async () => ('destroy' in client ? client.destroy() : client.disconnect())).catch(() => undefined);
+  }
+  clients.clear();
 }
 
 type Topology = Extract<StoreConfig, { kind: 'sentinel' | 'cluster' }>;
@@ -71,6 +98,7 @@ async function ioredis(config: Topology) {
       ? new Cluster(config.nodes)
       : new Redis({ name: config.name, sentinels: config.sentinels });
   client.on('error', () => undefined);
+  clients.add(client);
   return client;
 }
 
@@ -79,13 +107,21 @@ async function nodeRedis(config: Topology) {
   const client =
     config.kind === 'cluster'
       ? createCluster({ rootNodes: config.nodes.map((socket) => ({ socket })) })
-      : createSentinel({ name: config.name, sentinelRootNodes: config.sentinels });
+      : createSentinel({
+          name: config.name,
+          sentinelRootNodes: config.sentinels,
+          sentinelClientOptions: config.sentinelClientOptions ?? {},
+        });
   client.on('error', () => undefined);
-  await client.connect();
+  clients.add(client);
+  // With a frozen member, it may never connect.
+  client.connect().catch(() => undefined);
   return client;
 }
 
-async function redisSource({ url, library }: Extract<StoreConfig, { kind: 'redis' }>) {
+async function redisSource(config: Topology | Extract<StoreConfig, { kind: 'redis' }>) {
+  if (config.kind !== 'redis') return { client: await (config.library === 'ioredis' ? ioredis : nodeRedis)(config) };
+  const { url, library } = config;
   return library ? { client: await redisClient(url, library) } : { url };
 }
 
@@ -96,6 +132,7 @@ async function redisClient(url: string, library: RedisLibrary): Promise<RedisCli
       ? new (await import('ioredis')).Redis(url, { lazyConnect: true })
       : (await import('redis')).createClient({ url });
   client.on('error', () => undefined);
+  clients.add(client);
   client.connect().catch(() => undefined);
   return client;
 }

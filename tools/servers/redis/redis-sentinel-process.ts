@@ -27,6 +27,15 @@ export class RedisSentinelProcess {
     return this.process.output;
   }
 
+  /** Freezes it: connections stay, nothing is answered. */
+  pause(): Promise<void> {
+    return this.process.pause();
+  }
+
+  resume(): void {
+    this.process.resume();
+  }
+
   async stop(): Promise<void> {
     await this.process.kill();
     await rm(this.folder, { recursive: true, force: true });
