@@ -72,7 +72,7 @@ describe.each(['before', 'after'])('a shutdown with LockModule imported %s Idemp
     await elapse(100);
     const since = performance.now();
     await app.close();
-    expect(Math.floor((performance.now() - since) / 1_000)).toBe(10);
+    expect(Math.floor((performance.now() - since) / 1_000)).toBe(8);
     expect(await waiting).toBeInstanceOf(LockShutdownError);
   });
 });

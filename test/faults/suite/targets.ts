@@ -157,8 +157,11 @@ function nodeNetworkNemeses(
   );
 }
 
-/** On each node: the application's client, and the store's connections for requests, notifications and replacement. */
-const TOPOLOGY_CONNECTIONS = 4;
+/**
+ * On each node, for the locks and for the records: the application's client, and the store's connections for requests,
+ * notifications and replacement.
+ */
+const TOPOLOGY_CONNECTIONS = 4 + 4;
 
 const DROP_REPLICATION_LINK = ['CLIENT', 'KILL', 'TYPE', 'master'] as const;
 
