@@ -66,7 +66,8 @@ describe('@LeaderElection', () => {
     const start = performance.now();
     await a.close();
     await until(() => b.get(Feed).terms.length === 1);
-    expect(performance.now() - start).toBeLessThan(50);
+    // One poll of the shutdown.
+    expect(performance.now() - start).toBeLessThanOrEqual(20);
     expect(a.get(Feed).ended).toBe(1);
     expect(b.get(Feed).terms[0]!.fencingToken).toBeGreaterThan(a.get(Feed).terms[0]!.fencingToken);
   });
@@ -361,7 +362,8 @@ describe('campaign()', () => {
       .catch((error: unknown) => String(error));
     const start = performance.now();
     await Promise.all([b.close(), a.close()]);
-    expect(performance.now() - start).toBeLessThan(50);
+    // One poll of the shutdown.
+    expect(performance.now() - start).toBeLessThanOrEqual(20);
     expect(await leading).toBe(true);
     expect(await waiting).toMatch(/shutting down/);
   });

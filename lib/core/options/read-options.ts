@@ -14,7 +14,8 @@ interface OptionsShape {
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
 }
 
-const UNSET_VARIABLE = 'Check the variable that it comes from. If ConfigModule loads it, read it in forRootAsync()';
+/** The advice for an option that is probably read from an unset environment variable. */
+export const CHECK_VARIABLE = 'Check the variable that it comes from';
 
 type Given = Readonly<Record<string, unknown>>;
 
@@ -70,15 +71,17 @@ export function requireOne(given: Given, [first, second]: readonly [string, stri
     throw optionError(callSite, `both ${first} and ${second} are given. Give one: ${example}`);
   refuseInstance(given, shape);
   const problems = [
-    ...(first in given ? [undefinedObject(first)] : []),
-    ...(second in given ? [`${second} is undefined. ${UNSET_VARIABLE}`] : []),
+    ...(first in given ? [describeUndefinedOption(first)] : []),
+    ...(second in given
+      ? [`${second} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`]
+      : []),
   ];
   const problem = problems.join('. Likewise, ') || `neither ${first} nor ${second} is given`;
   throw optionError(callSite, `${problem}. Give one: ${example}`);
 }
 
 /** Describes an option that is written, but whose object, such as a client or a pool, does not exist. */
-export function undefinedObject(name: string): string {
+export function describeUndefinedOption(name: string): string {
   return (
     `${name} is undefined. The options are read before any onModuleInit(), so if that hook creates it, ` +
     'create it in a constructor or in a factory provider instead'

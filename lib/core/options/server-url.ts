@@ -1,4 +1,5 @@
 import { show } from '../../utils/show.js';
+import { CHECK_VARIABLE } from './read-options.js';
 import { optionError, type Rule } from './rules.js';
 
 export interface ServerUrl {
@@ -25,8 +26,6 @@ export function serverUrl(allowed: ServerUrl): Rule<string> {
     throw optionError(callSite, `${name} ${problem}. It must look like ${allowed.example}`);
   };
 }
-
-const CHECK_VARIABLE = 'Check the variable that it comes from';
 
 /**
  * Validates `host` in the options of a client. The clients replace a missing one with localhost, so an unset

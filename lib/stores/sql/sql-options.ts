@@ -1,5 +1,6 @@
 import { unescape } from 'node:querystring';
 import {
+  CHECK_VARIABLE,
   isObject,
   optionError,
   requireHost,
@@ -97,7 +98,7 @@ export function connection(
     }
     const text = normalize(readUrl(config[urlOption], `${name}.${urlOption}`, callSite));
     refuseContradiction(config, parseAddress(text), urlOption, name, callSite);
-    return Object.assign(copyOf(config), { [urlOption]: text });
+    return { ...copyOf(config), [urlOption]: text };
   };
 }
 
@@ -129,7 +130,7 @@ function requireAddress(config: DriverConfig, name: string, callSite: string): v
   const requireSet = (option: string): void => {
     if (!(option in config) || config[option]) return;
     const problem = `${name}.${option} is ${show(config[option])}, but must be set, or be left out`;
-    throw optionError(callSite, `${problem}. Check the variable that it comes from`);
+    throw optionError(callSite, `${problem}. ${CHECK_VARIABLE}`);
   };
   requireSet('database');
   if (config['socketPath'] || config['stream']) return;

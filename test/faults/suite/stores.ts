@@ -7,7 +7,6 @@ import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { attempt } from '../../../lib/utils/attempt.js';
 import type { Address } from '../../../tools/servers/redis/redis-cluster.js';
 
 export type RedisLibrary = 'ioredis' | 'node-redis';
@@ -82,10 +81,10 @@ const clients = new Set<{ disconnect(): unknown } | { destroy(): unknown }>();
 
 /** Closes the clients that stores have been given, which would otherwise reconnect for good. */
 export function closeClients(): void {
-  for (const client of clients) {
-    // node-redis throws or rejects if the client is closed already.
-    void attempt(async () => ('destroy' in client ? client.destroy() : client.disconnect())).catch(() => undefined);
-  }
+  // node-redis throws or rejects if the client is closed already.
+  void Promise.allSettled(
+    [...clients].map(async (client) => ('destroy' in client ? client.destroy() : client.disconnect())),
+  );
   clients.clear();
 }
 

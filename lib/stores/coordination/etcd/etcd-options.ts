@@ -34,7 +34,7 @@ export interface EtcdStoreOptions {
   readonly auth?: { readonly username: string; readonly password: string } | undefined;
   /** The TLS certificates. Only with `hosts`. */
   readonly credentials?: EtcdCredentials | undefined;
-  /** Additional etcd3 options, such as `grpcOptions`, but none of the three above. Only with `hosts`. */
+  /** Additional etcd3 options, such as `grpcOptions`, but not `hosts`, `auth` or `credentials`. Only with `hosts`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
    * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks. @default
@@ -106,7 +106,7 @@ export type EtcdSettings = Values<typeof RULES>;
 export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   const settings = readOptions(SHAPE, RULES, given);
   const { hosts = [], credentials, options } = settings;
-  // There, they would bypass the validation, and the store's own login and choice of a member.
+  // In `options`, these would bypass the store's validation, its login and its choice of a member.
   const misplaced = ['hosts', 'auth', 'credentials'].find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
     throw optionError(SHAPE.callSite, `options.${misplaced} is not supported. Set ${misplaced} beside options`);

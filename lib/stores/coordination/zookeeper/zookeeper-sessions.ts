@@ -265,11 +265,9 @@ class SessionKeeper implements ConnectionListener {
     const timeout = sessionTimeout * HANDSHAKE_TIMEOUT;
     // A single name may resolve to several servers.
     const minority = Math.max(1, Math.floor(address.split(',').length / 2));
-    const isHurried = this.current === undefined && this.#skippedServers < minority;
-    return Math.max(
-      isHurried ? Math.min(timeout, this.settings.connectTimeout * FIRST_HANDSHAKE_TIMEOUT) : timeout,
-      100,
-    );
+    const isCapped = this.current === undefined && this.#skippedServers < minority;
+    const cap = isCapped ? this.settings.connectTimeout * FIRST_HANDSHAKE_TIMEOUT : Infinity;
+    return Math.max(Math.min(timeout, cap), 100);
   }
 
   #schedule(delay: number, then: () => void): void {

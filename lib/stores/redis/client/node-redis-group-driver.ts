@@ -77,7 +77,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
 
   start(): void {
     if (this.#isConnecting || this.#isDestroyed || this.#client.isOpen) return;
-    // These clients do not reveal whether they use TLS. The subscription is tested whenever a caller waits.
+    // The PINGs are needed only with TLS, but these clients do not reveal whether they use it. A subscriber needs none,
+    // because its connection is tested whenever a caller waits.
     if (!this.isSubscriber) this.#pings ??= keepPinging(this);
     void this.#connect(1);
   }

@@ -42,10 +42,13 @@ const ANY_FAMILY = 0;
 /** The address of a Unix socket: `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
 const SOCKET_URL = /^(?:unix:\/\/([^/?#]*@)?)?(\/[^/@?#][^@?#]*)(?:\?db=(\d+))?$/;
 
+const DATABASE = /^\d+$/;
+const FAMILY = /^[046]$/;
+
 /** The query parameters of a URL, with their valid values. */
 const PARAMETERS = new Map([
-  ['db', /^\d+$/],
-  ['family', /^[046]$/],
+  ['db', DATABASE],
+  ['family', FAMILY],
 ]);
 
 const PASS_CLIENT = 'Pass a client that has it';
@@ -117,7 +120,8 @@ export function readClientSettings(
     [urlName]: url === undefined ? {} : partsOfUrl(url, urlName, callSite),
     options: {
       ...readServer({ host, port, family }, 'options', callSite),
-      ...readLogin({ db, username, password }, callSite),
+      ...readCredentials({ username, password }, callSite),
+      ...readDatabase(db, callSite),
       ...(isSet(tls) && { isTls: Boolean(tls) }),
     },
     'options.tls': readServer({ host: tlsHost, port: tlsPort, family: tlsFamily }, 'options.tls', callSite),
@@ -167,11 +171,11 @@ function readServer({ host, port, family }: Options, name: string, callSite: str
   if (isSet(host)) parts.host = requireHost(host, `${name}.host`, callSite);
   if (isSet(port)) parts.port = requirePort(port, `${name}.port`, callSite);
   if (!isSet(family)) return parts;
-  if (/^[046]$/.test(String(family))) return { ...parts, family: Number(family) };
+  if (FAMILY.test(String(family))) return { ...parts, family: Number(family) };
   throw optionError(callSite, `${name}.family is ${show(family)}, but must be 0, 4 or 6`);
 }
 
-function readLogin({ db, ...credentials }: Options, callSite: string): Parts {
+function readCredentials(credentials: Options, callSite: string): Parts {
   const parts: Parts = {};
   for (const name of ['username', 'password'] as const) {
     const value = credentials[name];
@@ -179,8 +183,12 @@ function readLogin({ db, ...credentials }: Options, callSite: string): Parts {
     if (typeof value !== 'string') throw optionError(callSite, `options.${name} must be a string`);
     parts[name] = value;
   }
-  if (/^\d+$/.test(String(db))) return { ...parts, db: Number(db) };
-  if (db === undefined || db === null) return parts;
+  return parts;
+}
+
+function readDatabase(db: unknown, callSite: string): Parts {
+  if (DATABASE.test(String(db))) return { db: Number(db) };
+  if (db === undefined || db === null) return {};
   throw optionError(callSite, `options.db is ${show(db)}, but must be the number of a database`);
 }
 

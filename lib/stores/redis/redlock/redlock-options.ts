@@ -1,9 +1,9 @@
 import {
+  describeUndefinedOption,
   optionError,
   readOptions,
   requireOptions,
   rules,
-  undefinedObject,
   type Duration,
   type Rule,
   type RulesFor,
@@ -74,7 +74,7 @@ const supportedClient = rules.must<RedisClient>(
   (client) => clientProblem(client) ?? sentinelProblem(client),
 );
 const nodeClient: Rule<RedisClient> = (value, name, callSite) => {
-  if (value === undefined) throw optionError(callSite, undefinedObject(name));
+  if (value === undefined) throw optionError(callSite, describeUndefinedOption(name));
   return supportedClient(value, name, callSite);
 };
 
@@ -112,7 +112,7 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
     );
   }
   if (!hasInstance && raw['clients'] === undefined && raw['urls'] === undefined && 'redlock' in raw) {
-    throw optionError(CALL_SITE, undefinedObject('redlock'));
+    throw optionError(CALL_SITE, describeUndefinedOption('redlock'));
   }
   const shape = hasInstance ? { callSite: CALL_SITE, example: SHAPE.example } : SHAPE;
   const { redlock, clients = redlock, urls = [], options, prefix, ...settings } = readOptions(shape, RULES, given);
