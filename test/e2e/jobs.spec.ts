@@ -563,6 +563,38 @@ describe('LockService.runJob()', () => {
     expect(runs.filter((run) => run.startsWith('tenant'))).toEqual(['tenant:1', 'tenant:2', 'tenant:1', 'tenant:2']);
   });
 
+  it.each(['one CronJob', 'a CronJob each'])('searches for the tick once for 200 tenants with %s', async (form) => {
+    const app = await instance('a', []);
+    const started = eventsOf(app, 'jobStarted');
+    const create = () => CronJob.from({ cronTime: '7 * * * *', start: true, onTick: () => undefined });
+    const shared = create();
+    const jobs = Array.from({ length: 200 }, () => (form === 'one CronJob' ? shared : create()));
+    await advanceTo(START + 7 * MINUTE);
+    for (const job of [shared, ...jobs]) void job.stop();
+
+    const search = jest.spyOn(CronTime.prototype, 'getNextDateFrom');
+    await Promise.all(jobs.map((tick, id) => app.get(LockService).runJob(`tenant:${id}`, { tick }, () => id)));
+    expect(started.map(({ scheduledAt }) => scheduledAt)).toEqual(Array(200).fill(START + 7 * MINUTE));
+    expect(search.mock.calls.length).toBeLessThan(10);
+  });
+
+  it('keeps apart the ticks of schedules that fire in the same second', async () => {
+    const app = await instance('a', []);
+    const started = eventsOf(app, 'jobStarted');
+    const schedules = [
+      [new CronTime('0 * * * *', 'UTC'), 60],
+      [new CronTime('0 * * * *', 'Asia/Kathmandu'), 75],
+      [new CronTime('0 * * * *', null, 330), 30],
+      [new CronTime('20 * * * *', 'UTC'), 80],
+    ] as const;
+    await advanceTo(START + 85 * MINUTE);
+    for (const [cronTime, minute] of schedules) {
+      const tick = { cronTime, lastDate: () => new Date() };
+      await app.get(LockService).runJob(`job:${minute}`, { tick, maxDelay: '1h' }, () => undefined);
+    }
+    expect(started).toMatchObject(schedules.map(([, minute]) => ({ scheduledAt: START + minute * MINUTE })));
+  });
+
   it('passes on the error of a run, and does not repeat its tick', async () => {
     const service = (await instance('a', [])).get(LockService);
     const run = () => service.runJob('job', { tick: new Date(START) }, () => Promise.reject(new Error('no paper')));

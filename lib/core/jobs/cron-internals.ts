@@ -23,6 +23,13 @@ interface CronTime {
 const CRON_RESOLUTION_MS = 1_000;
 
 /**
+ * The results of {@link searchBackwards}, by schedule and second. A search takes milliseconds, and thousands of jobs
+ * can be due together, whether they share a `CronJob` or each has its own.
+ */
+const previousTimes = new Map<string, number>();
+const MAX_PREVIOUS_TIMES = 1_000;
+
+/**
  * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
  * checks the wall clock and sets its timer again.
  *
@@ -37,6 +44,15 @@ export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number
     );
   }
   if (typeof schedule.source !== 'string') return schedule.source.toMillis();
+  // All properties, because the names of those that hold the time zone depend on the version of `cron`.
+  const id = JSON.stringify([Math.floor(now / CRON_RESOLUTION_MS), Object.entries(schedule)]);
+  const time = previousTimes.get(id) ?? searchBackwards(schedule, now);
+  if (previousTimes.size >= MAX_PREVIOUS_TIMES) previousTimes.clear();
+  previousTimes.set(id, time);
+  return time;
+}
+
+function searchBackwards(schedule: CronTime, now: number): number {
   // Times derived from `upcoming` keep the job's time zone or UTC offset.
   const upcoming = schedule.sendAt();
   const nextAfter = (time: number): number =>
