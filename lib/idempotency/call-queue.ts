@@ -16,6 +16,8 @@ import type { ReportOutage } from './outage-reporter.js';
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
+/** How long a surplus call waits for a silent store. A burst of calls can itself delay a reply by some 100 ms. */
+const MAX_SURPLUS_WAIT_MS = 1_000;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
@@ -27,6 +29,8 @@ export interface Call {
   readonly lockTtl: number;
   /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
   readonly wait: number;
+  /** How many calls may queue behind the first one. */
+  readonly maxWaiters: number;
   readonly signal?: AbortSignal | undefined;
   /** Removes the call's lease in the background, and retries while the store is unavailable. */
   readonly abandon: () => void;
@@ -41,6 +45,11 @@ type Turn =
 interface QueuedCall extends Activity {
   readonly call: Call;
   readonly since: number;
+  /**
+   * Whether the queue was full when the call arrived. It then waits only for the store's next reply, which may be a
+   * completed record.
+   */
+  readonly isSurplus: boolean;
   /** Aborted when the call fails, so that the store can drop a request that it has not sent yet. */
   readonly gone: AbortController;
   /** Whether the store may have granted the lease to a request whose reply was lost. */
@@ -59,6 +68,8 @@ interface QueuedCall extends Activity {
 export class CallQueue {
   readonly #waiters = new Set<QueuedCall>();
   #serving = false;
+  /** Whether the run in flight is that of a call from this queue. */
+  #isRunningHere = false;
   /** The fingerprint of the run in flight; `undefined` while a store request is pending or has failed. */
   #running: string | undefined;
   /** The last time at which a run was known to be in flight. */
@@ -90,10 +101,24 @@ export class CallQueue {
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const [since, gone] = [this.clock.now(), new AbortController()];
       const description = `a waiter for "${call.key}"`;
-      const waiter: QueuedCall = { call, description, since, gone, isWaiting: true, abort, interrupt, resolve, reject };
+      const isSurplus = this.#waiters.size + Number(this.#isRunningHere) > call.maxWaiters;
+      const waiter: QueuedCall = {
+        call,
+        description,
+        since,
+        isSurplus,
+        gone,
+        isWaiting: true,
+        abort,
+        interrupt,
+        resolve,
+        reject,
+      };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
-      if (call.wait > 0) this.#awaitDeadline(waiter);
+      if (isSurplus && this.#failure !== undefined) this.#reject(waiter, this.#diagnose(waiter));
+      else if (isSurplus) this.#awaitDeadline(waiter, Math.min(call.wait || Infinity, MAX_SURPLUS_WAIT_MS));
+      else if (call.wait > 0) this.#awaitDeadline(waiter, call.wait);
       // A single attempt must not wait for an earlier call's backoff.
       else if (this.#failure !== undefined) this.#wakeSignal.notify();
       this.#check(waiter);
@@ -155,12 +180,13 @@ export class CallQueue {
     }
   }
 
-  /** Rejects the single attempts, or all waiters if a retry cannot help. */
+  /** Rejects the single attempts and the surplus calls, or all waiters if a retry cannot help. */
   #onFailure(error: unknown): void {
     this.#failure = error;
     for (const waiter of this.#waiters) {
       const { key, wait } = waiter.call;
-      if (wait === 0 || !isRetryable(error)) this.#reject(waiter, this.reportOutage(this.records, key, error));
+      if (wait === 0 || waiter.isSurplus || !isRetryable(error))
+        this.#reject(waiter, this.reportOutage(this.records, key, error));
     }
   }
 
@@ -174,7 +200,9 @@ export class CallQueue {
     this.#remove(waiter);
     const ended = new Promise<void>((end) => waiter.resolve({ state: 'acquired', end }));
     this.#setRunning(waiter.call.fingerprint);
+    this.#isRunningHere = true;
     await ended;
+    this.#isRunningHere = false;
   }
 
   /** Resolves the waiters whose fingerprint matches the record. */
@@ -196,23 +224,24 @@ export class CallQueue {
     if (this.#running === undefined) return;
     const { key, fingerprint, wait } = waiter.call;
     if (fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(key));
-    else if (wait === 0) this.#reject(waiter, this.#diagnose(waiter));
+    else if (wait === 0 || waiter.isSurplus) this.#reject(waiter, this.#diagnose(waiter));
   }
 
-  #awaitDeadline(waiter: QueuedCall): void {
-    const left = (): number => waiter.since + waiter.call.wait - this.clock.now();
+  #awaitDeadline(waiter: QueuedCall, wait: number): void {
+    const left = (): number => waiter.since + wait - this.clock.now();
     // Node's timers can fire up to 1 ms early.
     const onTimer = (): void =>
-      left() > 0 ? this.#awaitDeadline(waiter) : this.#reject(waiter, this.#diagnose(waiter));
+      left() > 0 ? this.#awaitDeadline(waiter, wait) : this.#reject(waiter, this.#diagnose(waiter));
     // A caller awaits the outcome, so this timer keeps the process alive.
     waiter.timer = this.clock.after(Math.max(1, left()), onTimer, true);
   }
 
   /** Decides whether a wait ends because of a run in flight or because of an outage. */
-  #diagnose({ call: { key }, since }: QueuedCall): Error {
+  #diagnose({ call: { key, maxWaiters }, since, isSurplus }: QueuedCall): Error {
     const now = this.clock.now();
     const isRunning = this.#running !== undefined || now - this.#runningUntil < MAX_SILENCE_MS;
-    if (isRunning && this.#failure === undefined) return new IdempotencyConflictError(key, now - since);
+    if (isRunning && this.#failure === undefined)
+      return new IdempotencyConflictError(key, now - since, isSurplus ? maxWaiters : undefined);
     const silentFor = Math.round(now - Math.max(since, this.#runningUntil));
     const cause = this.#failure ?? new LockStoreError(`it did not respond within ${silentFor} ms`);
     return this.reportOutage(this.records, key, cause);

@@ -42,6 +42,12 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    */
   readonly wait?: Duration;
   /**
+   * The maximum number of calls in this process that may queue for the key behind the first one. Further calls fail
+   * with `IdempotencyConflictError` instead of waiting, or with `LockUnavailableError` if the store is failing.
+   * @default 100
+   */
+  readonly maxWaiters?: number;
+  /**
    * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
    * `IdempotencyMismatchError`. A class instance is refused with `LockOptionsError`, because its content may be hidden.
    */
@@ -74,7 +80,10 @@ export interface IdempotencyEncryption {
   readonly allowUnencrypted?: boolean;
 }
 
-export interface IdempotencyModuleOptions extends Pick<IdempotencyOptions, 'retain' | 'lockTtl' | 'wait' | 'storeIf'> {
+export interface IdempotencyModuleOptions extends Pick<
+  IdempotencyOptions,
+  'retain' | 'lockTtl' | 'wait' | 'maxWaiters' | 'storeIf'
+> {
   /**
    * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
    * includes `default`.
@@ -119,6 +128,8 @@ const SHARED_RULES = {
   // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
   lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
   wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
+  // Limited, unlike that of locks: a client chooses how often it repeats a request, and each waiter keeps its payload.
+  maxWaiters: rules.withDefault(100, rules.limit),
   storeIf: rules.optional(
     rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that returns true or false'),
   ),

@@ -137,7 +137,8 @@ export class IdempotencyRuntime {
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = recordKeyOf(idempotentCall);
-    const { lockTtl, wait, retain, storeIf, store = DEFAULT_STORE } = readCallOptions(this.settings, options, callSite);
+    const settings = readCallOptions(this.settings, options, callSite);
+    const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const records = this.recordsOf(store, callSite);
     const owner = ownerToken();
     const call: Call = {
@@ -146,6 +147,7 @@ export class IdempotencyRuntime {
       fingerprint,
       lockTtl,
       wait,
+      maxWaiters,
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
       onRetry: (request, cause) =>

@@ -20,7 +20,7 @@ export class IdempotencyService {
    * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
    * external services too, or use `onceInTransaction()` for effects in your database.
    *
-   * @throws IdempotencyConflictError if the first call does not end within `wait`
+   * @throws IdempotencyConflictError if the first call does not end within `wait`, or `maxWaiters` calls are waiting
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
    * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run

@@ -1,5 +1,6 @@
 import { Test } from '@nestjs/testing';
-import { afterEach, expect, it, jest } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import fc from 'fast-check';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
@@ -117,6 +118,94 @@ it("applies each call's own wait, and leaves nothing behind", async () => {
   expect(await caught(idempotency.run('k', { signal: controller.signal }, () => 4))).toBe(reason);
   await elapse(0);
   expect([watching.mock.calls.length, jest.getTimerCount() - before]).toEqual([1, 0]);
+});
+
+describe('maxWaiters', () => {
+  /** Returns the result or the error code of each call. */
+  const outcomesOf = (calls: Promise<unknown>[]) =>
+    Promise.all(calls.map((call) => call.catch((error: unknown) => (error as { code: string }).code)));
+
+  it('admits 100 calls behind the first one by default, and refuses the others before the run ends', async () => {
+    const { idempotency } = await start();
+    const calls = Array.from({ length: 150 }, () => idempotency.run('k', () => elapse(5_000, 'done')));
+    const begun = performance.now();
+    expect(await outcomesOf(calls.slice(101))).toEqual(Array(49).fill('IDEMPOTENCY_CONFLICT'));
+    expect(performance.now()).toBe(begun);
+    await expect(idempotency.run('k', () => 'late')).rejects.toMatchObject({
+      detail: expect.stringContaining('100 calls in this process are already waiting for it (maxWaiters)'),
+    });
+    expect(await idempotency.run('other', () => 'free')).toBe('free');
+    expect(await outcomesOf(calls.slice(0, 101))).toEqual(Array(101).fill('done'));
+  });
+
+  it('does not count the first call that waits for another process, and can be set for a call', async () => {
+    const records = memoryRecords();
+    const { idempotency } = await start({ records, maxWaiters: 0 });
+    await records.acquire('k', 'another process', '', 1_000);
+    const calls = [{}, {}, { maxWaiters: Infinity }].map((options) => idempotency.run('k', options, () => 'ran'));
+    expect(await outcomesOf(calls)).toEqual(['ran', 'IDEMPOTENCY_CONFLICT', 'ran']);
+  });
+
+  it('refuses neither a retry after a failure nor the repeats of a completed call', async () => {
+    const { idempotency } = await start({ maxWaiters: 0 });
+    await expect(idempotency.run('k', () => Promise.reject(new Error('declined')))).rejects.toThrow('declined');
+    await idempotency.run('k', () => 'done');
+    const repeats = Array.from({ length: 500 }, () => idempotency.run('k', () => 'again'));
+    expect(await outcomesOf(repeats)).toEqual(Array(500).fill('done'));
+  });
+
+  it.each([
+    ['fails', () => Promise.reject(new Error('no connection')), 0],
+    ['is silent', () => elapse(3_000).then(() => Promise.reject(new Error('no reply'))), 1_000],
+  ])('reports an outage to the surplus calls if the store %s', async (_, reply, after) => {
+    const { records, acquire } = counted();
+    const { idempotency } = await start({ records, maxWaiters: 1 });
+    acquire.mockImplementation(reply);
+    const run = () => idempotency.run('k', () => 'ran');
+    const admitted = outcomesOf([run(), run()]);
+    for (let wave = 0; wave < 2; wave += 1) {
+      const begun = performance.now();
+      expect(await outcomesOf([run(), run()])).toEqual(Array(2).fill('LOCK_UNAVAILABLE'));
+      expect(performance.now() - begun).toBe(after);
+    }
+    expect(acquire).toHaveBeenCalledTimes(1);
+    acquire.mockRestore();
+    expect(await admitted).toEqual(['ran', 'ran']);
+  });
+
+  it('bounds the calls that outlast a round trip, however repeats of a failing call arrive', async () => {
+    const ROUND_TRIP_MS = 4;
+    const records = memoryRecords();
+    const acquire = records.acquire.bind(records);
+    records.acquire = (...args) => elapse(ROUND_TRIP_MS).then(() => acquire(...args));
+    const { idempotency } = await start({ records });
+    const plans = fc.record({
+      maxWaiters: fc.nat(5),
+      duration: fc.nat(50),
+      gaps: fc.array(fc.nat(10), { minLength: 20, maxLength: 60 }),
+    });
+    const property = fc.asyncProperty(plans, async ({ maxWaiters, duration, gaps }) => {
+      const arrivals = new Set<{ readonly at: number }>();
+      const fail = () => elapse(duration).then(() => Promise.reject(new Error('declined')));
+      const calls: Promise<unknown>[] = [];
+      for (const gap of gaps) {
+        const arrival = { at: performance.now() };
+        arrivals.add(arrival);
+        calls.push(caught(idempotency.run('k', { maxWaiters }, fail)).finally(() => arrivals.delete(arrival)));
+        await elapse(gap);
+        const queued = [...arrivals].filter(({ at }) => performance.now() - at > ROUND_TRIP_MS + 1);
+        expect(queued.length).toBeLessThanOrEqual(1 + maxWaiters);
+      }
+      for (const error of await Promise.all(calls)) expect(String(error)).toMatch(/declined|IdempotencyConflictError/);
+    });
+    await fc.assert(property, { seed: 1, numRuns: 30 });
+  });
+
+  it.each([-1, 1.5, '100'])('refuses the value %p', async (maxWaiters) => {
+    await expect(start({ maxWaiters: maxWaiters as number })).rejects.toThrow(
+      /maxWaiters is .* must be a whole number/,
+    );
+  });
 });
 
 it('polls for a result whose notification was lost, and for the key of a crashed process', async () => {

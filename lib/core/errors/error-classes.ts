@@ -219,17 +219,24 @@ export function isLockError(error: unknown, code?: LockErrorCode): error is Lock
   return brandOf(error) !== undefined && (code === undefined || (error as LockError).code === code);
 }
 
-/** Another call with the same idempotency key is in flight, and did not complete within `wait`. HTTP status 409. */
+/**
+ * Another call with the same idempotency key is in flight, and did not complete within `wait`, or `maxWaiters` calls
+ * are already waiting for it. HTTP status 409.
+ */
 export class IdempotencyConflictError extends LockException {
   readonly code = LockErrorCode.IdempotencyConflict;
   /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
   override readonly retryAfter = 1;
 
-  constructor(key: string, waited: number) {
+  /** @param maxWaiters the limit, if the call was rejected because the local queue was full */
+  constructor(key: string, waited: number, maxWaiters?: number) {
+    const inFlight = `another call with the idempotency key "${key}" is in flight`;
     super(
       409,
       'A request with this idempotency key is still being processed',
-      `another call with the idempotency key "${key}" is in flight; gave up after ${Math.round(waited)} ms`,
+      maxWaiters === undefined
+        ? `${inFlight}; gave up after ${Math.round(waited)} ms`
+        : `${inFlight}, and ${maxWaiters} calls in this process are already waiting for it (maxWaiters)`,
       { key },
     );
   }

@@ -171,10 +171,7 @@ const LOCK_RULES = {
   wait: rules.duration({ min: 0, infinite: true }),
   maxHold: rules.duration({ min: 1, infinite: true }),
   minHold: rules.duration({ min: 0 }),
-  maxWaiters: rules.check<number>(
-    'a whole number from 0, or Infinity',
-    (value) => typeof value === 'number' && value >= 0 && (Number.isInteger(value) || value === Infinity),
-  ),
+  maxWaiters: rules.limit,
   store: rules.storeName,
   guarantee: rules.oneOf('efficiency', 'correctness'),
   template: rules.check<string | readonly string[]>(

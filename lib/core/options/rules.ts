@@ -81,6 +81,12 @@ export function count(min: number, max = Infinity, meaning = ''): Rule<number> {
   );
 }
 
+/** The rule for a count that can be unlimited. */
+export const limit: Rule<number> = check(
+  'a whole number from 0, or Infinity',
+  (value) => typeof value === 'number' && value >= 0 && (Number.isInteger(value) || value === Infinity),
+);
+
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null;
 }
