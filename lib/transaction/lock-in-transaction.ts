@@ -6,7 +6,7 @@ import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/
 import { saysTransactionEnded } from '../sql/libraries.js';
 import { mysqlDialect } from './mysql-dialect.js';
 import { postgresDialect } from './postgres-dialect.js';
-import { ended, explainTableError, interrupted, unavailable } from './transaction-errors.js';
+import { ended, explainFullLockTable, explainTableError, interrupted, unavailable } from './transaction-errors.js';
 import { TransactionLock, type LockingDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
@@ -46,7 +46,7 @@ export interface TransactionHold {
  *   usable
  * @throws LockTransactionError when the transaction is a deadlock victim or cannot continue; `error.transaction` gives
  *   its state
- * @throws LockUnavailableError when the server failed or did not reply; roll back
+ * @throws LockUnavailableError when the server failed or did not reply, or PostgreSQL's lock table is full; roll back
  * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing or
  *   unusable
  * @throws LockKeyError when the key is not a non-empty, well-formed string
@@ -115,7 +115,11 @@ function runQueued<T>(lock: TransactionLock, work: (dialect: LockingDialect) => 
       if (isForCaller(error)) throw error;
       // A transaction that ends during the call, for example at Prisma's timeout, is not a mistake of the caller.
       if (saysTransactionEnded(error)) throw lock.hasReply ? interrupted(key, error) : ended(settings.callSite, error);
-      throw explainTableError(error, settings) ?? unavailable(error, key, dialect.permanent);
+      throw (
+        explainTableError(error, settings) ??
+        explainFullLockTable(error, key) ??
+        unavailable(error, key, dialect.permanent)
+      );
     }
   });
 }

@@ -31,7 +31,13 @@ import { deferErrors } from '../utils/deferred-errors.js';
 import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
-import { ended, explainTableError, LockTransactionError, notInTransaction } from './transaction-errors.js';
+import {
+  ended,
+  explainFullLockTable,
+  explainTableError,
+  LockTransactionError,
+  notInTransaction,
+} from './transaction-errors.js';
 import { rowsOf } from './transaction-lock.js';
 import {
   readTransactionOptions,
@@ -141,6 +147,8 @@ const enclosingCalls = new AsyncContext<
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
  *   `SERIALIZABLE`); retry the transaction
+ * @throws LockUnavailableError when PostgreSQL's lock table, which holds the keys of all open transactions, is full;
+ *   roll back, and commit in batches
  * @throws any error of the callback; roll back, and a later call runs it again
  */
 export function onceInTransaction<T>(tx: SqlClient, key: string, body: () => T | Promise<T>): Promise<OnceResult<T>>;
@@ -186,11 +194,13 @@ export async function onceInTransaction<T>(
     retain: retainMs,
   };
   const record = dialect === 'sqlite' ? sqliteRecord(tx, request) : await serverRecord(session, settings, request);
-  const read = () =>
-    record.read().catch((error: unknown) => {
-      throw isLockError(error) ? error : (explainTableError(error, settings) ?? error);
-    });
-  return runOnce({ ...record, read }, key, run, codec);
+  const explain = (error: unknown): never => {
+    if (isLockError(error)) throw error;
+    throw explainTableError(error, settings) ?? explainFullLockTable(error, key) ?? error;
+  };
+  const read = () => record.read().catch(explain);
+  const write = (stored: string) => record.write(stored).catch(explain);
+  return runOnce({ ...record, read, write }, key, run, codec);
 }
 
 /**

@@ -101,6 +101,23 @@ export function unavailable(cause: unknown, key: string, permanent: readonly unk
   });
 }
 
+/** PostgreSQL's SQLSTATE for a full lock table, and for any other lack of memory. */
+const OUT_OF_MEMORY = '53200';
+
+/**
+ * Explains a full lock table of PostgreSQL. Returns `undefined` for any other error. The error is retryable, because
+ * another transaction may have filled the table.
+ */
+export function explainFullLockTable(cause: unknown, key: string): LockUnavailableError | undefined {
+  if (serverError(cause).state !== OUT_OF_MEMORY) return undefined;
+  return new LockUnavailableError(
+    `The call for "${key}" failed: ${detailOf(cause)}. PostgreSQL's lock table is probably full: it keeps each key until ` +
+      'its transaction ends, and all sessions share room for about max_locks_per_transaction * max_connections keys. ' +
+      'Roll back, and commit in batches of at most 1,000 keys, or raise max_locks_per_transaction.',
+    { key, cause },
+  );
+}
+
 /** Explains an error that is due to a missing table, privilege or column. Returns `undefined` for any other. */
 export function explainTableError(error: unknown, user: TableUser): LockOptionsError | undefined {
   const { state, errno } = serverError(error);
