@@ -17,8 +17,9 @@ interface Container {
 }
 
 /**
- * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. The
- * cost is linear in the size of the data, apart from sorting those. Clients choose its depth, so this is not recursive.
+ * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. As in
+ * JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the data, apart from
+ * sorting. Clients choose its depth, so this is not recursive.
  *
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
  * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
@@ -88,7 +89,11 @@ function isDense(array: readonly unknown[]): boolean {
 function membersOf(object: object, type: string, refuse: (problem: string) => never): readonly unknown[] {
   if (type === 'Object' || type === 'SparseArray') {
     const members: unknown[] = [];
-    for (const name of Object.getOwnPropertyNames(object).sort()) members.push(name, Reflect.get(object, name));
+    for (const name of Object.getOwnPropertyNames(object).sort()) {
+      const value: unknown = Reflect.get(object, name);
+      // An optional field that a deploy adds to a DTO must not change the fingerprint of a request without it.
+      if (value !== undefined || type === 'SparseArray') members.push(name, value);
+    }
     return members;
   }
   if (Array.isArray(object)) return object;

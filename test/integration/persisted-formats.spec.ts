@@ -71,7 +71,7 @@ async function writeLocks(store: LockStore): Promise<void> {
 }
 
 class Payments {
-  @Idempotent('payment:<id>', { fingerprint: (id: number) => ({ id }) })
+  @Idempotent('payment:<id>', { fingerprint: (id: number) => ({ id, coupon: undefined }) })
   async pay(id: number, gate?: Gate): Promise<object> {
     await gate?.pass();
     return { paid: id };

@@ -50,6 +50,16 @@ function reversed(value: unknown, replace = (leaf: unknown) => leaf): unknown {
   );
 }
 
+/** Copies data, with the properties of each object literal passed through `change`. */
+function withProperties(value: unknown, change: (entries: [string, unknown][]) => [string, unknown][]): unknown {
+  const copy = (each: unknown) => withProperties(each, change);
+  if (Array.isArray(value)) return value.map(copy);
+  if (value instanceof Set) return new Set([...value].map(copy));
+  if (value instanceof Map) return new Map([...value].map(([key, each]) => [copy(key), copy(each)]));
+  if (Object.prototype.toString.call(value) !== '[object Object]') return value;
+  return Object.fromEntries(change(Object.entries(value as object)).map(([name, each]) => [name, copy(each)]));
+}
+
 class Money {
   readonly #amount = 5;
   toJSON() {
@@ -91,10 +101,19 @@ describe('a fingerprint', () => {
     );
   });
 
-  it('is equal only for equal data', () => {
+  it('does not change if objects gain a property that is undefined', () => {
+    const extended = (value: unknown) => withProperties(value, (entries) => [...entries, ['coupon', undefined]]);
+    fc.assert(
+      fc.property(data, (value) => fingerprint(extended(value)) === fingerprint(value)),
+      { seed: 1, numRuns: 500 },
+    );
+  });
+
+  it('is equal only for data that is equal apart from such properties', () => {
     const seen = new Map<string, unknown>();
-    const isConsistent = (value: unknown): boolean => {
-      const digest = fingerprint(value);
+    const isConsistent = (given: unknown): boolean => {
+      const digest = fingerprint(given);
+      const value = withProperties(given, (entries) => entries.filter(([, each]) => each !== undefined));
       if (!seen.has(digest)) seen.set(digest, value);
       return isDeepStrictEqual(seen.get(digest), value);
     };
