@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
+import { refuseUnsafeInteger } from '../core/keys/index.js';
 import { isObject, optionError, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
@@ -60,6 +61,9 @@ const RULES = {
 /**
  * Makes `@Idempotent()` on a route handler read its key from a request header, usually `Idempotency-Key`.
  *
+ * A final 4xx response is recorded, because a client can retry with a new key. The sender of a webhook cannot, so give
+ * such a route `storeIf: ({ error, status = 200 }) => !error && status < 400`, and verify the signature in a guard.
+ *
  * @throws LockOptionsError if `scope` is missing
  */
 export function header(name: string, options: HeaderKeyOptions): HeaderKey;
@@ -91,6 +95,7 @@ export async function readHeaderKey(
   const route = routeOf(request, context);
   if (scope === 'global') return JSON.stringify([route, null, value]);
   const owner: unknown = await scope(request as never);
+  refuseUnsafeInteger(owner, 'the scope', `header('${name}')`);
   if (owner === '' || (typeof owner !== 'string' && !Number.isFinite(owner))) {
     throw new LockKeyError(
       `header('${name}'): scope returned ${show(owner)}, but must return a string or a number that identifies the client.`,

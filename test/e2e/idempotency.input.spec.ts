@@ -61,6 +61,16 @@ class Payments {
     return 'paid';
   }
 
+  @Post('event')
+  @Idempotent('event:<body.id>')
+  async byEvent(@Body() body: unknown) {
+    return typeof body;
+  }
+
+  @Post('account')
+  @Idempotent(header('Idempotency-Key', { scope: (request: { body: { id: number } }) => request.body.id }))
+  async byAccount() {}
+
   @Post('faulty-scope')
   @Idempotent(header('Idempotency-Key', { scope: (request: { usr: { id: string } }) => request.usr.id }))
   async faultyScope() {}
@@ -133,6 +143,11 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect(warnings).toEqual([
       expect.stringMatching(/Payments\.byTemplate refused .* status 400.*: <body\.id> is undefined/),
     ]);
+  });
+
+  it.each(['event', 'account'])('refuses an ID that the JSON parser has rounded, at /%s', async (path) => {
+    expect((await post(path, { type: 'application/json', body: '{"id":9007199254740993}' })).status).toBe(400);
+    expect(warnings).toEqual([expect.stringContaining('is 9007199254740992, which is not a safe integer')]);
   });
 
   it.each(['faulty-scope', 'faulty-key', 'misconfigured-scope'])('does not blame the client for /%s', async (path) => {

@@ -84,7 +84,21 @@ export function valueEncoder(next: string): EncodeValue {
   };
 }
 
+/**
+ * Rejects a number that may be a rounded ID, and so the key of another ID too.
+ *
+ * @throws LockKeyError if `value` is an integer outside the safe range
+ */
+export function refuseUnsafeInteger(value: unknown, name: string, callSite: string): void {
+  if (!Number.isInteger(value) || Number.isSafeInteger(value)) return;
+  throw new LockKeyError(
+    `${callSite}: ${name} is ${show(value)}, which is not a safe integer, so different IDs may have been rounded to it. ` +
+      'Keep the ID as a string from its source on: JSON.parse(), ParseIntPipe and Number() round it. Nothing was locked.',
+  );
+}
+
 function textOf(value: unknown, name: string, callSite: string): string {
+  refuseUnsafeInteger(value, name, callSite);
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
   throw new LockKeyError(
     `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
@@ -115,8 +129,8 @@ function percentEscape(character: string): string {
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as
  * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide.
  *
- * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN` or not a {@link KeyValue}, if two values have no
- *   separator, if a segment is empty, or if `lockKey` is not used as a tag
+ * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN`, an unsafe integer or not a {@link KeyValue}, if
+ *   two values have no separator, if a segment is empty, or if `lockKey` is not used as a tag
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
   if (!Array.isArray(literals) || !('raw' in literals)) {

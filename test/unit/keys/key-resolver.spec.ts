@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { minify } from '@swc/core';
-import { keyResolver, lockKey, type KeySource } from '../../../lib/core/keys/index.js';
+import { keyResolver, lockKey, type KeySource, type KeyValue } from '../../../lib/core/keys/index.js';
 
 type AnyFunction = (...args: never[]) => unknown;
 
@@ -142,6 +142,20 @@ describe('a key template', () => {
           message: expect.stringMatching(/Orders\.pay: <.*> is .* must be/),
         }),
       );
+    }
+  });
+
+  it('refuses a number that two IDs can be rounded to, and accepts those IDs as strings and bigints', () => {
+    const one = method({
+      async one(id: unknown) {
+        void id;
+      },
+    });
+    for (const keyFor of [(id: KeyValue) => keyOf('k:<id>', one, [id]), (id: KeyValue) => lockKey`k:${id}`]) {
+      for (const id of [2 ** 53, -(2 ** 53), Number('1234567890123456789'), 1e21])
+        expect(() => keyFor(id)).toThrow(/is not a safe integer.* Keep the ID as a string/);
+      for (const id of [2 ** 53 - 1, 1 - 2 ** 53, 0.5, 2n ** 53n + 1n, '9007199254740993'])
+        expect(keyFor(id)).toBe(`k:${id}`);
     }
   });
 
