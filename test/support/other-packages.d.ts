@@ -6,8 +6,13 @@ declare module '@nestjs/locks' {
   export class LocksModule {
     static forRoot(): DynamicModule;
   }
+  export interface LockStore {
+    acquire(key: string, owner: string, ttl: number): Promise<{ acquired: boolean; fencingToken?: number }>;
+    renew(key: string, owner: string, ttl: number): Promise<boolean>;
+    release(key: string, owner: string): Promise<boolean>;
+  }
   export class LocksStorage {
-    registerSource(source: object): void;
+    registerSource(source: LockStore): void;
   }
   export class Locks {
     acquire(
@@ -19,8 +24,20 @@ declare module '@nestjs/locks' {
 }
 
 declare module '@nestjs/idempotency' {
+  type StoredPayload = { status: number; body: unknown } | { sealed: string };
+  type AcquireResult =
+    | { state: 'acquired' }
+    | { state: 'in-flight'; fingerprint: string }
+    | { state: 'completed'; fingerprint: string; response: StoredPayload };
+
+  export interface IdempotencyStore {
+    acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<AcquireResult>;
+    complete(key: string, owner: string, response: StoredPayload, ttl: number): Promise<boolean>;
+    release(key: string, owner: string): Promise<boolean>;
+    extend(key: string, owner: string, lockTtl: number): Promise<boolean>;
+  }
   export class IdempotencyStorage {
-    registerSource(source: object): void;
+    registerSource(source: IdempotencyStore): void;
   }
 }
 

@@ -5,7 +5,8 @@ import { outageReporter, type ReportOutage } from '../../idempotency/outage-repo
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
-  registerSource(source: RecordStore): void;
+  /** Not `RecordStore`, whose `response` is `unknown`: that package declares a type for it. */
+  registerSource(source: object): void;
 }
 
 /**

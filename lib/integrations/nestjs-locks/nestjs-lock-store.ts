@@ -58,6 +58,8 @@ class LongerSessions implements LockStore {
 export class NestjsLockStore {
   private readonly engine: LockEngine;
   private readonly holds = new Map<string, Hold>();
+  /** The releases in flight, by key. They never reject. */
+  private readonly releases = new Map<string, Promise<boolean>>();
 
   /** @throws LockOptionsError when the store has no leases or no fencing tokens */
   constructor(given: LockStore) {
@@ -78,6 +80,8 @@ export class NestjsLockStore {
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {
     const request = { key: checkText(key, 'acquire()'), ttl: isTtl(ttl, 'ttl', 'acquire()') };
+    // `@nestjs/locks` wakes its waiters when it sends a release. One that overtook it would return to its backoff.
+    await this.releases.get(key);
     try {
       const hold = await this.engine.acquire(this.engine.backend(NAME, 'acquire()'), {
         ...request,
@@ -115,7 +119,11 @@ export class NestjsLockStore {
     const hold = this.holds.get(id);
     if (!hold?.checkHeld()) return false;
     this.forget(id, hold);
-    return hold.release();
+    const release = hold.release().finally(() => {
+      if (this.releases.get(key) === release) this.releases.delete(key);
+    });
+    this.releases.set(key, release);
+    return release;
   }
 
   /**

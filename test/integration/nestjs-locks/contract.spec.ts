@@ -124,6 +124,21 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
     }
   });
 
+  it('grants a key to one of the waiters that are woken when its release is sent', async () => {
+    const [store] = stores;
+    const name = key();
+    const owners = ['a', 'b', 'c'];
+    let holder = 'first';
+    await store.acquire(name, holder, 10_000);
+    for (let round = 0; round < 40; round += 1) {
+      const released = store.release(name, holder);
+      const results = await Promise.all(owners.map((owner) => store.acquire(name, owner, 10_000)));
+      const winners = owners.filter((_, index) => results[index]!.acquired);
+      expect([await released, winners.length]).toEqual([true, 1]);
+      holder = winners[0]!;
+    }
+  });
+
   it('grants a free key to exactly one of 32 callers', async () => {
     expect(await race(key())).toHaveLength(1);
   });

@@ -2,9 +2,10 @@
 import { expect, it } from '@jest/globals';
 import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { provideLockStore, type NestjsLockStore } from '../../../lib/integrations/nestjs-locks/index.js';
+import { lockStoreOf, provideLockStore, type NestjsLockStore } from '../../../lib/integrations/nestjs-locks/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { Gate, nextTurn } from '../../support/time.js';
 
 @Injectable()
 class LocksStorage {
@@ -31,6 +32,39 @@ it('registers the store before the application starts, and closes it at the end'
   expect(closed).toEqual([]);
   await app.close();
   expect(closed).toEqual(['store']);
+});
+
+it.each([
+  ['succeeds', true],
+  ['fails', false],
+])('sends no request for a key while its release is in flight, which then %s', async (_, succeeds) => {
+  const store = memoryStore();
+  const gate = new Gate();
+  const requested: string[] = [];
+  const acquire = store.acquire.bind(store);
+  store.acquire = async (request) => {
+    requested.push(request.key);
+    const result = await acquire(request);
+    if (!result.acquired) return result;
+    const release = result.hold.release.bind(result.hold);
+    result.hold.release = async () => {
+      await gate.pass();
+      const released = await release();
+      if (!succeeds) throw new Error('the reply was lost');
+      return released;
+    };
+    return result;
+  };
+  const source = lockStoreOf(store);
+  await source.acquire('key', 'holder', 60_000);
+  const released = source.release('key', 'holder');
+  const woken = source.acquire('key', 'waiter', 60_000);
+  expect(await source.acquire('other', 'waiter', 60_000)).toMatchObject({ acquired: true });
+  await nextTurn();
+  expect(requested).toEqual(['key', 'other']);
+  gate.open();
+  expect([await released, await woken]).toMatchObject([succeeds, { acquired: true }]);
+  await source.close();
 });
 
 it('logs the warnings of the store', async () => {
