@@ -111,10 +111,13 @@ export function refuseUnscopedHeader(
     !fromRequest.every((path) => ['headers', 'body', 'query', 'params'].includes(path?.[0] ?? ''))
   )
     return;
+  const name = show(header[1] ?? 'Idempotency-Key');
   throw optionError(
     info.callSite,
     'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
-      `Use header(${show(header[1] ?? 'Idempotency-Key')}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template`,
+      `Use header(${name}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template. ` +
+      'For a webhook, which is redelivered with the same ID after a 4xx response, verify the signature in a guard, and use ' +
+      `@Idempotent(header(${name}, { scope: 'global', required: true }), { storeIf: ({ error, status = 200 }) => !error && status < 400 })`,
   );
 }
 

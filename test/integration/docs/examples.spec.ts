@@ -52,6 +52,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   Sampler: 'test/integration/docs/tracing.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/integration/docs/jobs.spec.ts',
+  standardwebhooks: 'test/integration/docs/redis.webhooks.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',
   '@nestjs/locks': 'test/integration/nestjs-locks: the package cannot be installed',
   '@nestjs/idempotency': 'the same',

@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { readFileSync } from 'node:fs';
 import { Idempotent } from '../../../lib/idempotency/index.js';
 
 describe('an @Idempotent template that reads a header', () => {
@@ -17,6 +18,13 @@ describe('an @Idempotent template that reads a header', () => {
     'pay:<ctx.body.id>:<ctx.headers.x-key>',
   ])('is refused without a scope: %s', (template) => {
     expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
+  });
+
+  it('is answered with the form that the guide gives for webhooks', () => {
+    const [storeIf] = /storeIf: .* < 400/.exec(readFileSync('docs/guides/idempotency.md', 'utf8'))!;
+    expect(define('pay:<ctx.headers.webhook-id>')).toThrow(
+      `verify the signature in a guard, and use @Idempotent(header('webhook-id', { scope: 'global', required: true }), { ${storeIf} })`,
+    );
   });
 
   it.each(['pay:<ctx.user.id>:<ctx.headers.x-key>', 'pay:<ctx.headers.x-key>:<0>'])(

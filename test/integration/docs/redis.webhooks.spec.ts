@@ -1,0 +1,91 @@
+// Runs the webhook example of the idempotency guide, with signed deliveries to two instances.
+import { afterAll, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
+import { NotFoundException, type INestApplication, type NestInterceptor, type Type } from '@nestjs/common';
+import { ConfigService } from '@nestjs/config';
+import { Test } from '@nestjs/testing';
+import { IdempotencyModule } from 'nestjs-distributed-lock/idempotency';
+import { redisRecords } from 'nestjs-distributed-lock/redis';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { from, mergeMap, race, throwError } from 'rxjs';
+import { Webhook } from 'standardwebhooks';
+import request from 'supertest';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { Gate } from '../../support/time.js';
+
+const SECRET = randomBytes(24).toString('base64');
+
+const cleanUps = useCleanUps();
+const markPaid = jest.fn<(orderId: string) => Promise<void>>();
+let redis: Awaited<ReturnType<typeof sharedRedis>>;
+let id: string;
+
+beforeAll(async () => {
+  redis = await sharedRedis();
+}, 60_000);
+beforeEach(() => {
+  markPaid.mockReset();
+  id = randomUUID();
+});
+afterAll(() => redis.stop());
+
+async function start(...interceptors: NestInterceptor[]): Promise<INestApplication> {
+  const example = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;
+  const load = runnable(example, await importAll(importedNames(example.code))) as () => Promise<Record<string, Type>>;
+  const { WebhooksController } = await load();
+  const module = await Test.createTestingModule({
+    imports: [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })],
+    controllers: [WebhooksController!],
+    providers: [{ provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) }],
+  })
+    .setLogger(silent)
+    .compile();
+  const app = module.createNestApplication({ rawBody: true }).useGlobalInterceptors(...interceptors);
+  Object.assign(app.get(WebhooksController!), { markPaid });
+  cleanUps.push(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  return app;
+}
+
+async function deliver(app: INestApplication, secret = SECRET): Promise<number> {
+  const [body, now] = [JSON.stringify({ orderId: '7' }), new Date()];
+  const { status } = await request(app.getHttpServer())
+    .post('/webhooks/payments')
+    .type('json')
+    .set('webhook-id', id)
+    .set('webhook-timestamp', String(Math.floor(now.getTime() / 1_000)))
+    .set('webhook-signature', new Webhook(secret).sign(id, now, body))
+    .send(body);
+  return status;
+}
+
+it('a payment that arrives before its order is applied once when it is redelivered', async () => {
+  const [one, other] = [await start(), await start()];
+  markPaid.mockRejectedValueOnce(new NotFoundException());
+  expect(await deliver(one)).toBe(404);
+  expect(await Promise.all([one, other, one, other].map((app) => deliver(app)))).toEqual([201, 201, 201, 201]);
+  expect(markPaid.mock.calls).toEqual([['7'], ['7']]);
+});
+
+it('a forged request neither blocks the payment nor receives its response', async () => {
+  const app = await start();
+  const forged = randomBytes(24).toString('base64');
+  expect([await deliver(app, forged), await deliver(app), await deliver(app, forged)]).toEqual([401, 201, 401]);
+  expect(markPaid).toHaveBeenCalledTimes(1);
+});
+
+it.each([
+  ['completes does not run again', () => undefined, 410, 1],
+  ['fails runs again', () => Promise.reject(new NotFoundException()), 201, 2],
+])('a method that outlasts a timeout and then %s', async (_, end, status, runs) => {
+  const gate = new Gate();
+  const timeout = from(gate.reached).pipe(mergeMap(() => throwError(() => new Error('timeout'))));
+  const [one, other] = [await start({ intercept: (_context, next) => race(next.handle(), timeout) }), await start()];
+  markPaid.mockImplementationOnce(() => gate.pass().then(end));
+  expect(await deliver(one)).toBe(500);
+  gate.open();
+  expect(await deliver(other)).toBe(status);
+  expect(markPaid).toHaveBeenCalledTimes(runs);
+});
