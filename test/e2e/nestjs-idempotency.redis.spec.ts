@@ -1,9 +1,9 @@
 import { Injectable } from '@nestjs/common';
-import type { IdempotencyStore } from '@nestjs/idempotency';
 import { Test } from '@nestjs/testing';
 import { expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempotency/index.js';
+import type { RecordStore } from '../../lib/stores/index.js';
 import { redisRecords } from '../../lib/stores/redis/store/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -11,9 +11,9 @@ import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 // The part of `IdempotencyStorage` from @nestjs/idempotency that the provider uses.
 @Injectable()
 class IdempotencyStorage {
-  source: IdempotencyStore | undefined;
+  source: RecordStore | undefined;
 
-  registerSource(source: IdempotencyStore): void {
+  registerSource(source: RecordStore): void {
     this.source = source;
   }
 }
@@ -33,9 +33,8 @@ it('registers a record store with @nestjs/idempotency, and keeps it open until s
     const source = app.get(IdempotencyStorage).source!;
     expect(await source.acquire('k', 'one', 'f', 60_000)).toEqual({ state: 'acquired' });
     expect(await source.acquire('k', 'one', 'g', 60_000)).toEqual({ state: 'in-flight', fingerprint: 'f' });
-    const response = { status: 201, body: { paid: true } };
-    expect(await source.complete('k', 'one', response, 60_000)).toBe(true);
-    const completed = { state: 'completed', fingerprint: 'f', response };
+    expect(await source.complete('k', 'one', { paid: true }, 60_000)).toBe(true);
+    const completed = { state: 'completed', fingerprint: 'f', response: { paid: true } };
     expect(await source.acquire('k', 'two', 'f', 60_000)).toEqual(completed);
     await app.close();
     await expect(source.acquire('k', 'two', 'f', 60_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
