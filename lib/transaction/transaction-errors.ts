@@ -113,7 +113,7 @@ export function explainFullLockTable(cause: unknown, key: string): LockUnavailab
   return new LockUnavailableError(
     `The call for "${key}" failed: ${detailOf(cause)}. PostgreSQL's lock table is probably full: it keeps each key until ` +
       'its transaction ends, and all sessions share room for about max_locks_per_transaction * max_connections keys. ' +
-      'Roll back, and commit in batches of at most 1,000 keys, or raise max_locks_per_transaction.',
+      'Roll back, and commit in batches, for example of 100 keys, or raise max_locks_per_transaction.',
     { key, cause },
   );
 }

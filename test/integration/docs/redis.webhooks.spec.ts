@@ -1,9 +1,19 @@
 // Runs the webhook example of the idempotency guide, with signed deliveries to two instances.
 import { afterAll, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
-import { NotFoundException, type INestApplication, type NestInterceptor, type Type } from '@nestjs/common';
+import {
+  Controller,
+  Headers,
+  Injectable,
+  NotFoundException,
+  Post,
+  type INestApplication,
+  type ModuleMetadata,
+  type NestInterceptor,
+  type Type,
+} from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Test } from '@nestjs/testing';
-import { IdempotencyModule } from 'nestjs-distributed-lock/idempotency';
+import { IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { redisRecords } from 'nestjs-distributed-lock/redis';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { from, mergeMap, race, throwError } from 'rxjs';
@@ -31,21 +41,25 @@ beforeEach(() => {
 });
 afterAll(() => redis.stop());
 
+async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[]): Promise<INestApplication> {
+  const imports = [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })];
+  const module = await Test.createTestingModule({ imports, ...metadata })
+    .setLogger(silent)
+    .compile();
+  const app = module.createNestApplication({ rawBody: true }).useGlobalInterceptors(...interceptors);
+  cleanUps.push(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  return app;
+}
+
+/** Starts an instance of the example. */
 async function start(...interceptors: NestInterceptor[]): Promise<INestApplication> {
   const example = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;
   const load = runnable(example, await importAll(importedNames(example.code))) as () => Promise<Record<string, Type>>;
   const { WebhooksController } = await load();
-  const module = await Test.createTestingModule({
-    imports: [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })],
-    controllers: [WebhooksController!],
-    providers: [{ provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) }],
-  })
-    .setLogger(silent)
-    .compile();
-  const app = module.createNestApplication({ rawBody: true }).useGlobalInterceptors(...interceptors);
+  const config = { provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) };
+  const app = await listen({ controllers: [WebhooksController!], providers: [config] }, interceptors);
   Object.assign(app.get(WebhooksController!), { markPaid });
-  cleanUps.push(() => app.close());
-  await app.listen(0, '127.0.0.1');
   return app;
 }
 
@@ -88,4 +102,29 @@ it.each([
   gate.open();
   expect(await deliver(other)).toBe(status);
   expect(markPaid).toHaveBeenCalledTimes(runs);
+});
+
+it('a service method runs once, and is replayed, although an interceptor has failed after it', async () => {
+  @Injectable()
+  class Payments {
+    @Idempotent('webhook:<id>')
+    async receive(id: string) {
+      await markPaid(id);
+    }
+  }
+  @Controller('webhooks')
+  class Webhooks {
+    constructor(private readonly payments: Payments) {}
+
+    @Post('payments')
+    receive(@Headers('webhook-id') id: string) {
+      return this.payments.receive(id);
+    }
+  }
+  const audit = jest.fn<() => Promise<void>>().mockResolvedValue().mockRejectedValueOnce(new Error('no audit log'));
+  const app = await listen({ controllers: [Webhooks], providers: [Payments] }, [
+    { intercept: (_context, next) => next.handle().pipe(mergeMap(() => audit())) },
+  ]);
+  expect([await deliver(app), await deliver(app)]).toEqual([500, 201]);
+  expect(markPaid.mock.calls).toEqual([[id]]);
 });
