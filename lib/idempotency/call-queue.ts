@@ -16,7 +16,7 @@ import type { ReportOutage } from './outage-reporter.js';
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
-/** How long a surplus call waits for a silent store. A burst of calls can itself delay a reply by some 100 ms. */
+/** How long a surplus call waits for a silent store. A large burst can itself delay a reply by half of that. */
 const MAX_SURPLUS_WAIT_MS = 1_000;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
@@ -116,11 +116,7 @@ export class CallQueue {
       };
       call.signal?.addEventListener('abort', abort);
       this.#waiters.add(waiter);
-      if (isSurplus && this.#failure !== undefined) this.#reject(waiter, this.#diagnose(waiter));
-      else if (isSurplus) this.#awaitDeadline(waiter, Math.min(call.wait || Infinity, MAX_SURPLUS_WAIT_MS));
-      else if (call.wait > 0) this.#awaitDeadline(waiter, call.wait);
-      // A single attempt must not wait for an earlier call's backoff.
-      else if (this.#failure !== undefined) this.#wakeSignal.notify();
+      this.#limitWait(waiter);
       this.#check(waiter);
       if (!this.#serving) void this.#serve();
     });
@@ -225,6 +221,21 @@ export class CallQueue {
     const { key, fingerprint, wait } = waiter.call;
     if (fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(key));
     else if (wait === 0 || waiter.isSurplus) this.#reject(waiter, this.#diagnose(waiter));
+  }
+
+  /** Decides how long a new call may wait. Surplus calls must not accumulate during an outage either. */
+  #limitWait(waiter: QueuedCall): void {
+    const { wait } = waiter.call;
+    const isFailing = this.#failure !== undefined;
+    if (waiter.isSurplus) {
+      if (isFailing) this.#reject(waiter, this.#diagnose(waiter));
+      else this.#awaitDeadline(waiter, wait > 0 ? Math.min(wait, MAX_SURPLUS_WAIT_MS) : MAX_SURPLUS_WAIT_MS);
+    } else if (wait > 0) {
+      this.#awaitDeadline(waiter, wait);
+    } else if (isFailing) {
+      // A single attempt must not wait for an earlier call's backoff.
+      this.#wakeSignal.notify();
+    }
   }
 
   #awaitDeadline(waiter: QueuedCall, wait: number): void {
