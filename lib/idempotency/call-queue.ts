@@ -16,7 +16,10 @@ import type { ReportOutage } from './outage-reporter.js';
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
-/** How long a surplus call waits for a silent store. A large burst can itself delay a reply by half of that. */
+/**
+ * How long a call beyond `maxWaiters` waits for the store's reply. It exceeds `MAX_SILENCE_MS`, because a burst of
+ * calls stalls the event loop, which must not be reported as an outage.
+ */
 const MAX_SURPLUS_WAIT_MS = 1_000;
 
 /** A call that either runs its callback or receives the result of an earlier run. */

@@ -91,7 +91,8 @@ function membersOf(object: object, type: string, refuse: (problem: string) => ne
     const members: unknown[] = [];
     for (const name of Object.getOwnPropertyNames(object).sort()) {
       const value: unknown = Reflect.get(object, name);
-      // An optional field that a deploy adds to a DTO must not change the fingerprint of a request without it.
+      // An optional field that a deploy adds to a DTO must not change the fingerprint of a request without it. In an
+      // array, `undefined` is an element, and differs from a hole.
       if (value !== undefined || type === 'SparseArray') members.push(name, value);
     }
     return members;

@@ -5,7 +5,7 @@ import { outageReporter, type ReportOutage } from '../../idempotency/outage-repo
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
-  /** Not `RecordStore`, whose `response` is `unknown`: that package declares a type for it. */
+  /** The real method would not match `RecordStore`: its `response` is typed, and ours is `unknown`. */
   registerSource(source: object): void;
 }
 

@@ -36,28 +36,24 @@ const { data } = fc.letrec((tie) => ({
   ),
 }));
 
-/** Copies data, with its properties and entries in reverse order, and each leaf passed through `replace`. */
-function reversed(value: unknown, replace = (leaf: unknown) => leaf): unknown {
-  const copy = (each: unknown) => reversed(each, replace);
+interface Changes {
+  readonly leaf?: (leaf: unknown) => unknown;
+  readonly properties?: (entries: [string, unknown][]) => [string, unknown][];
+}
+
+/** Copies data, with its properties and entries in reverse order, and with `changes` applied at every depth. */
+function reversed(value: unknown, changes: Changes = {}): unknown {
+  const { leaf = (each) => each, properties = (entries) => entries } = changes;
+  const copy = (each: unknown) => reversed(each, changes);
   if (Array.isArray(value)) return value.map(copy);
   if (value instanceof Set) return new Set([...value].reverse().map(copy));
   if (value instanceof Map) return new Map([...value].reverse().map(([key, each]) => [copy(key), copy(each)]));
-  if (Object.prototype.toString.call(value) !== '[object Object]') return replace(value);
+  if (Object.prototype.toString.call(value) !== '[object Object]') return leaf(value);
   return Object.fromEntries(
-    Object.entries(value as object)
+    properties(Object.entries(value as object))
       .reverse()
       .map(([name, each]) => [name, copy(each)]),
   );
-}
-
-/** Copies data, with the properties of each object literal passed through `change`. */
-function withProperties(value: unknown, change: (entries: [string, unknown][]) => [string, unknown][]): unknown {
-  const copy = (each: unknown) => withProperties(each, change);
-  if (Array.isArray(value)) return value.map(copy);
-  if (value instanceof Set) return new Set([...value].map(copy));
-  if (value instanceof Map) return new Map([...value].map(([key, each]) => [copy(key), copy(each)]));
-  if (Object.prototype.toString.call(value) !== '[object Object]') return value;
-  return Object.fromEntries(change(Object.entries(value as object)).map(([name, each]) => [name, copy(each)]));
 }
 
 class Money {
@@ -102,7 +98,8 @@ describe('a fingerprint', () => {
   });
 
   it('does not change if objects gain a property that is undefined', () => {
-    const extended = (value: unknown) => withProperties(value, (entries) => [...entries, ['coupon', undefined]]);
+    const extended = (value: unknown) =>
+      reversed(value, { properties: (entries) => [...entries, ['coupon', undefined]] });
     fc.assert(
       fc.property(data, (value) => fingerprint(extended(value)) === fingerprint(value)),
       { seed: 1, numRuns: 500 },
@@ -113,7 +110,7 @@ describe('a fingerprint', () => {
     const seen = new Map<string, unknown>();
     const isConsistent = (given: unknown): boolean => {
       const digest = fingerprint(given);
-      const value = withProperties(given, (entries) => entries.filter(([, each]) => each !== undefined));
+      const value = reversed(given, { properties: (entries) => entries.filter(([, each]) => each !== undefined) });
       if (!seen.has(digest)) seen.set(digest, value);
       return isDeepStrictEqual(seen.get(digest), value);
     };
@@ -124,7 +121,7 @@ describe('a fingerprint', () => {
     fc.assert(
       fc.property(data, fc.nat(NOT_DATA.length - 1), fc.nat(3), (value, kind, position) => {
         let count = 0;
-        const planted = reversed(value, (leaf) => (count++ === position ? NOT_DATA[kind] : leaf));
+        const planted = reversed(value, { leaf: (leaf) => (count++ === position ? NOT_DATA[kind] : leaf) });
         const whole = count > position ? planted : [planted, NOT_DATA[kind]];
         expect(() => fingerprint(whole)).toThrow(/^test: the fingerprint contains/);
       }),

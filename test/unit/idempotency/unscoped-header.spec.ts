@@ -20,7 +20,7 @@ describe('an @Idempotent template that reads a header', () => {
     expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
   });
 
-  it('is answered with the form that the guide gives for webhooks', () => {
+  it('is refused with an error that shows the webhook form of the guide', () => {
     const [storeIf] = /storeIf: .* < 400/.exec(readFileSync('docs/guides/idempotency.md', 'utf8'))!;
     expect(define('pay:<ctx.headers.webhook-id>')).toThrow(
       `verify the signature in a guard, and use @Idempotent(header('webhook-id', { scope: 'global', required: true }), { ${storeIf} })`,
