@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import type { LockStore } from '../../core/contract/index.js';
 import { isApplicable } from './conformance-options.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
@@ -12,8 +11,7 @@ export function clientSettings(suite: ConformanceSuite): void {
   suite.stores('settings of the client', ({ test }) => {
     for (const [name, create] of Object.entries(settings)) {
       test(`${name}: results are the same as with the default settings`, async (context, key, plain) => {
-        const shaped: LockStore = await create(context.commandTimeout, (undo) => context.onEnd(undo));
-        context.onEnd(() => shaped.close());
+        const shaped = context.adopt(await create(context.commandTimeout, (undo) => context.onEnd(undo)));
         await shaped.open();
 
         let last: bigint | undefined;

@@ -69,10 +69,15 @@ export class ConformanceContext {
     return `key:${process.pid}:${Date.now().toString(36)}:${(keys += 1)}`;
   }
 
-  async unopened(): Promise<LockStore> {
-    const store = waitingStore(await this.options.createStore(this.commandTimeout));
+  /** Prepares a store for direct calls, in which it has to wait like the engine, and closes it after the test. */
+  adopt(created: LockStore): LockStore {
+    const store = waitingStore(created);
     this.onEnd(() => store.close());
     return store;
+  }
+
+  async unopened(): Promise<LockStore> {
+    return this.adopt(await this.options.createStore(this.commandTimeout));
   }
 
   /** Opens a store, which represents one process. */
