@@ -15,7 +15,7 @@ import { show } from '../../utils/show.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { closedError } from '../common/store-errors.js';
-import { EntryThrottle } from './entry-throttle.js';
+import { Throttle } from '../common/throttle.js';
 import { EntryWatches } from './entry-watches.js';
 import { EntryHold, type LiveSession } from './live-session.js';
 import type { Entered, QueueDialect, QueuePosition } from './queue-dialect.js';
@@ -72,7 +72,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly #sessions = new Set<S>();
   readonly #watches = new WeakMap<S, EntryWatches>();
   readonly #wakeSignals = new Set<WakeSignal>();
-  readonly #throttle = new EntryThrottle(MAX_ENTERING);
+  readonly #throttle = new Throttle(MAX_ENTERING);
   readonly #lifecycle: Lifecycle<QueueDialect<S, C>>;
   #keepHolds = false;
 

@@ -7,10 +7,10 @@ interface QueuedRequest extends Queued<QueuedRequest> {
 }
 
 /**
- * Limits the requests in flight that create entries. A request that was sent to a slow server cannot be recalled: it
- * delays keep-alives and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
+ * Limits the requests in flight. A request that was passed to a client cannot be recalled: on a slow server, it delays
+ * renewals and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
  */
-export class EntryThrottle {
+export class Throttle {
   readonly #queue = new Backlog<QueuedRequest>();
   #inFlight = 0;
 
@@ -19,14 +19,14 @@ export class EntryThrottle {
   /**
    * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
    */
-  async run<T>(signal: AbortSignal, request: () => Promise<T>): Promise<T> {
+  async run<T>(signal: AbortSignal | undefined, request: () => Promise<T>): Promise<T> {
     if (this.#inFlight < this.limit) this.#inFlight += 1;
     else await this.#turn(signal);
     try {
       return await request();
     } catch (error) {
       // Otherwise, a call without a `wait` would sit through the timeouts of the whole queue.
-      if (error !== signal.reason) while (this.#queue.length > 0) this.#next()?.reject(error);
+      if (error !== signal?.reason) while (this.#queue.length > 0) this.#next()?.reject(error);
       throw error;
     } finally {
       const next = this.#next();
@@ -35,14 +35,14 @@ export class EntryThrottle {
     }
   }
 
-  #turn(signal: AbortSignal): Promise<void> {
-    signal.throwIfAborted();
-    let stopListening: () => void;
+  #turn(signal: AbortSignal | undefined): Promise<void> {
+    signal?.throwIfAborted();
+    let stopListening: (() => void) | undefined;
     return new Promise<void>((resolve, reject) => {
       const turn: QueuedRequest = { resolve, reject };
       this.#queue.push(turn);
-      stopListening = onAbort(signal, () => this.#queue.remove(turn) && reject(signal.reason as Error));
-    }).finally(() => stopListening());
+      stopListening = signal && onAbort(signal, () => this.#queue.remove(turn) && reject(signal.reason as Error));
+    }).finally(() => stopListening?.());
   }
 
   #next(): QueuedRequest | undefined {
