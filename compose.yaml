@@ -4,6 +4,7 @@
 #   export TEST_REDIS_URL=redis://127.0.0.1:6379
 #   export TEST_POSTGRES_URL=postgres://postgres@127.0.0.1:5432/postgres
 #   export TEST_MYSQL_URL=mysql://root@127.0.0.1:3306/test
+#   export TEST_MONGODB_URL=mongodb://127.0.0.1:27017/locks
 #   export TEST_ETCD_URL=http://127.0.0.1:2379
 #   export TEST_ZOOKEEPER_URL=zookeeper://127.0.0.1:2181
 #   npm test
@@ -38,6 +39,14 @@ services:
     ports: ['127.0.0.1:3306:3306']
     healthcheck:
       test: [CMD, healthcheck.sh, --connect, --innodb_initialized]
+      interval: 2s
+      retries: 30
+
+  mongodb:
+    image: mongo:8.0
+    ports: ['127.0.0.1:27017:27017']
+    healthcheck:
+      test: [CMD, mongosh, --quiet, --eval, 'db.runCommand({ ping: 1 })']
       interval: 2s
       retries: 30
 

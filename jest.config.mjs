@@ -9,6 +9,7 @@ const SERVERS = [
   'postgres',
   'pgbouncer',
   'mysql',
+  'mongodb',
   'etcd',
   'zookeeper',
   'sqlite',

@@ -22,7 +22,8 @@ Commands:
   schema DIALECT  print the SQL that creates the tables, for a migration: postgres, mysql or sqlite. Needs no server
 
 Options:
-  --url URL       the server: redis://…, postgres://…, mysql://…, sqlite:FILE, etcd://host:port, zookeeper://host:port
+  --url URL       the server: redis://…, postgres://…, mysql://…, mongodb://…, sqlite:FILE, etcd://host:port,
+                  zookeeper://host:port
                   Default: the environment variable LOCK_URL
   --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
   --limit N       list: the maximum number of keys. Default 100

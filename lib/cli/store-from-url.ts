@@ -17,6 +17,7 @@ const STORES: Readonly<Record<string, Create>> = {
     if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
     return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
   },
+  mongodb: async (url, options) => (await import('../stores/mongodb/index.js')).mongodbStore({ url, ...options }),
   etcd: async (url, options) => {
     const hosts = url.replace(/^etcd:/, 'http:').replace(/^etcds:/, 'https:');
     return (await import('../stores/coordination/etcd/index.js')).etcdStore({ hosts, ...options });
@@ -33,6 +34,7 @@ const ALIASES: Readonly<Record<string, string>> = {
   socket: 'postgres',
   postgresql: 'postgres',
   mariadb: 'mysql',
+  'mongodb+srv': 'mongodb',
   etcds: 'etcd',
 };
 
@@ -41,7 +43,7 @@ const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionSt
 
 /** @throws LockOptionsError when there is no store for the URL's protocol, or `options` would replace the URL */
 export async function storeFromUrl(url: string, options: object): Promise<LockStore> {
-  const protocol = /^([a-z]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
+  const protocol = /^([a-z+]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
   const create = STORES[ALIASES[protocol] ?? protocol];
   // The message omits the URL, which may contain a password.
   if (create === undefined) {

@@ -48,6 +48,7 @@ const SMOKE_RUNS = [
   ['redis', ['flash-sale/lock']],
   ['redlock', ['flash-sale/lock']],
   ['mysql', ['flash-sale/lock']],
+  ['mongodb', ['flash-sale/lock']],
   ['etcd', ['flash-sale/lock']],
   // The session timeout, not the ttl, releases the lock of a paused holder.
   ['zookeeper', ['settlement/fenced']],

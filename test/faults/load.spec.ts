@@ -24,6 +24,8 @@ const PROFILE: Record<string, string[]> = {
   redlock: ['stall'],
   postgres: ['block-table', 'block-row'],
   mysql: ['block-table', 'block-row'],
+  mongodb: ['fsync-lock'],
+  'mongodb-replica-set': ['stall-secondaries'],
   etcd: ['partition'],
   zookeeper: ['partition'],
 };

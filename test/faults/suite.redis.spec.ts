@@ -19,6 +19,8 @@ const PROFILE: Record<string, string[]> = {
   redlock: ['kill-client', 'restart'],
   postgres: ['pause-client', 'kill-client', 'restart', 'partition', 'switchover', 'failover'],
   mysql: ['pause-client', 'kill-client', 'latency', 'switchover', 'failover'],
+  mongodb: ['kill-client', 'pause-client', 'lost-replies', 'restart'],
+  'mongodb-replica-set': ['switchover', 'failover'],
   etcd: ['pause-client', 'failover', 'partition'],
   zookeeper: ['kill-client', 'failover', 'pause-server'],
   sqlite: ['kill-client', 'pause-client', 'long-transaction'],

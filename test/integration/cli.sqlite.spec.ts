@@ -118,7 +118,7 @@ describe('the command line', () => {
     [['inspect', '--url', url], 'Specify the key: inspect KEY.'],
     [['list', '--url', url, '--limit', '0'], '--limit is 0, but must be a positive integer.'],
     [['list', '--url', url, '--options', '{'], '--options must be a JSON object such as \'{"prefix":"shop"}\'.'],
-    [['list', '--url', 'mongodb://host'], '--url must begin with one of: redis:, '],
+    [['list', '--url', 'consul://host'], '--url must begin with one of: redis:, '],
     [['release', 'a', 'b', '--url', url], 'release takes one argument, but "b" follows "a".'],
     [['release', 'a', '--json', '--url', url], '--json does not apply to release.'],
     [['list', '--url', url, '--url', url], '--url is repeated.'],

@@ -6,6 +6,7 @@ import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
 import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
+import { MongoClient } from 'mongodb';
 import mysql from 'mysql2/promise';
 import { promisify } from 'node:util';
 import pg from 'pg';
@@ -22,6 +23,7 @@ import { DistributedLock, lockKey, LockModule, LockService, type KeyValue, type 
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
+import { mongodbRecords, mongodbStore } from '../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { RedisKeys } from '../../lib/stores/redis/store/redis-keys.js';
@@ -32,6 +34,7 @@ import { fakeLockService, testLocks, withTestLocks } from '../../lib/testing/ind
 import { lockInTransaction, onceInTransaction } from '../../lib/transaction/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -62,7 +65,7 @@ async function writeLocks(store: LockStore): Promise<void> {
   const [locks, other] = [await start('web-1'), await start('web-2')];
   await locks.acquire('order:7');
   if (store.modes.includes('permits')) await locks.acquire('export', { permits: 2 });
-  if (store.guarantees.fifo) {
+  if ((await locks.inspect('order:7'))?.waiters !== undefined) {
     other.acquire('order:7', { wait: '1h' }).catch(() => undefined);
     await until(async () => (await locks.inspect('order:7'))?.waiters === 1);
   }
@@ -338,6 +341,35 @@ if (hasServer('sqlite')) {
       'idempotency_record: key=<operation>:["payment:*","payment:7"] owner=null fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" expires_at=<ms>',
       'idempotency_record: key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null expires_at=<ms>',
     ]);
+  });
+}
+
+if (hasServer('mongodb')) {
+  it('MongoDB', async () => {
+    const { url } = await started(MongodbServer.start());
+    await writeLocks(mongodbStore({ url }));
+    await writeRecords(mongodbRecords({ url }));
+    const client = new MongoClient(url, { promoteBuffers: true });
+    cleanUps.push(() => client.close());
+    const collections = await client.db().collections();
+    const query = async (name: string): Promise<Rows> => {
+      if (name === 'collections') return collections.map(({ collectionName }) => ({ name: collectionName }));
+      const documents = await client.db().collection(name.replace('SELECT * FROM ', '')).find().toArray();
+      return documents.map(({ revision, waiters, ...fields }) => ({
+        ...fields,
+        revision: typeof revision,
+        ...(waiters && { waiters: JSON.stringify(waiters).replace(/"\d{4}-[^"]+Z"/, '<timestamp>') }),
+      }));
+    };
+    expect(await readTables(query, 'collections')).toEqual([
+      'distributed_lock: _id=0x3a385775f833b3bc181be5707e51d9436085814568db7c8581cd49ef3d3b3cef label=web-1 fence=<µs> acquiredAt=<timestamp> key=order:7 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[{"owner":"<token>","until":<timestamp>}]',
+      'distributed_lock: _id=0xd704093e8339734ac82a0a7529324ccbb569061b7289e8196b36fb0d3c5f5280 label=web-1 fence=<µs> acquiredAt=<timestamp> key=<tick>:report:946695600000 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[]',
+      'idempotency_record: _id=0x6b5bdb7eb91b82e4c44e7d067ef7c095d3ffb95bce97b584359b4deffc1affdd fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null key=<operation>:["payment:*","payment:8"] owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string',
+      'idempotency_record: _id=0xc7eb5ad0fcc442da9f35ad93e9e06fa93753580dcaf2fc4d26facdf77e9764d7 fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" key=<operation>:["payment:*","payment:7"] owner=null expiresAt=<timestamp> sweepAt=<timestamp> revision=string',
+    ]);
+    for (const collection of collections) {
+      expect((await collection.indexes())[1]).toMatchObject({ key: { sweepAt: 1 }, expireAfterSeconds: 0 });
+    }
   });
 }
 

@@ -12,6 +12,7 @@ import { provideLockStore, type NestjsLockStore } from '../../lib/integrations/n
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { mongodbRecords, mongodbStore } from '../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../lib/stores/sql/mysql/index.js';
@@ -19,6 +20,7 @@ import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/in
 import { sqliteRecords, sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { sharedMysql } from '../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -151,6 +153,13 @@ if (hasServer('mysql')) {
   afterAll(() => server.stop());
   lockStore('mysql', () => mysqlStore({ connection: server.url }));
   recordStore('mysql', () => mysqlRecords({ connection: server.url }));
+}
+
+if (hasServer('mongodb')) {
+  const server = await MongodbServer.start();
+  afterAll(() => server.stop());
+  lockStore('mongodb', () => mongodbStore({ url: server.url }));
+  recordStore('mongodb', () => mongodbRecords({ url: server.url }));
 }
 
 if (hasServer('sqlite')) {

@@ -13,6 +13,7 @@ const USERS_OF_PEERS = {
   pg: ['postgres'],
   mysql2: ['mysql'],
   'better-sqlite3': ['sqlite'],
+  mongodb: ['mongodb'],
   etcd3: ['etcd'],
   'node-zookeeper-client': ['zookeeper'],
   '@opentelemetry/api': ['opentelemetry'],
@@ -73,6 +74,7 @@ test.each([
   ['redis', { url: 'redis://127.0.0.1:1', connectTimeout: 50 }],
   ['postgres', { connection: 'postgres://127.0.0.1:1/locks' }],
   ['mysql', { connection: 'mysql://127.0.0.1:1/locks' }],
+  ['mongodb', { url: 'mongodb://127.0.0.1:1/locks', connectTimeout: 50 }],
   ['etcd', { hosts: 'http://127.0.0.1:1', connectTimeout: 50 }],
   ['zookeeper', { connectionString: '127.0.0.1:1', connectTimeout: 50 }],
 ])('the CommonJS build of %s loads its client, and fails only to connect', (name, options) => {

@@ -24,6 +24,7 @@ beforeAll(() => sandbox.createProject(12, [...INSTALLED_CLIENTS.map(pinned), pin
 test.each(TARGETS)('$bundler, $format: runs in memory, and names each client that is missing', async (target) => {
   const subpaths = {
     mysql: 'mysqlStore',
+    mongodb: 'mongodbStore',
     etcd: 'etcdStore',
     zookeeper: 'zookeeperStore',
     sqlite: 'sqliteStore',
@@ -33,6 +34,7 @@ test.each(TARGETS)('$bundler, $format: runs in memory, and names each client tha
   };
   const body = `refuseToStart({ ...api, LockHealthIndicator }, {
     'Install mysql2': { store: mysqlStore({ connection: 'mysql://user@127.0.0.1:1/app' }) },
+    'Install mongodb': { store: mongodbStore({ url: 'mongodb://127.0.0.1:1/app' }) },
     'Install etcd3': { store: etcdStore({ hosts: '127.0.0.1:1' }) },
     'Install node-zookeeper-client': { store: zookeeperStore({ connectionString: '127.0.0.1:1' }) },
     'install better-sqlite3': { store: sqliteStore({ filename: 'locks.db', driver: 'better-sqlite3' }) },

@@ -185,6 +185,7 @@ function describeMachine() {
       'murlock',
       'pg',
       'mysql2',
+      'mongodb',
       'etcd3',
     ]
       .map((name) => `${name} ${installed(name)}`)

@@ -64,6 +64,10 @@ export function findRedis6() {
   return env.REDIS6_SERVER || [join(CONDA_FOLDER, 'redis6/redis-server')].find(isExecutable);
 }
 
+export function findMongod() {
+  return env.MONGOD || findBinary('mongod');
+}
+
 /** Finds Java and the class path of ZooKeeper: an unpacked release in ZOOKEEPER_HOME, or an installed package. */
 export function findZookeeper() {
   const homes = [env.JAVA_HOME, join(HOMEBREW, 'openjdk')].filter(Boolean);
@@ -105,6 +109,7 @@ const DETECTORS = {
   mysql: () => hasMariadb() || findMysqld(),
   mariadb: hasMariadb,
   mysql8: findMysqld,
+  mongodb: findMongod,
   etcd: () => ['etcd', 'etcdctl'].every(findBinary),
   zookeeper: findZookeeper,
   sqlite: hasBetterSqlite3,

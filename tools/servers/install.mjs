@@ -17,6 +17,8 @@ const STORE_SERVERS = {
   redis: { title: 'Redis and Redlock', apt: 'redis-server', brew: 'redis', conda: 'redis-server' },
   postgres: { title: 'PostgreSQL', apt: 'postgresql', brew: 'postgresql@17', conda: 'postgresql=17' },
   mysql: { title: 'MySQL and MariaDB', apt: 'mariadb-server', brew: 'mariadb', conda: 'mysql-server=8.4' },
+  // Neither Debian nor Homebrew's own tap has it.
+  mongodb: { title: 'MongoDB', conda: 'mongodb=8.0', manual: 'set MONGOD to its binary' },
   etcd: { title: 'etcd', apt: 'etcd-server etcd-client', brew: 'etcd', conda: 'etcd' },
   zookeeper: {
     title: 'ZooKeeper',

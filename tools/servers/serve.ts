@@ -1,6 +1,7 @@
 // `serve.ts <name> [durable]`: starts a private server for a script, prints its URL, and stops it when its input ends.
 import { once } from 'node:events';
 import { EtcdServer } from './etcd-server.js';
+import { MongodbServer } from './mongodb-server.js';
 import { MysqlServer } from './mysql-server.js';
 import { PostgresServer } from './postgres-server.js';
 import { RedisServer } from './redis/redis-server.js';
@@ -23,6 +24,7 @@ const starters: Record<string, () => Promise<{ readonly url: string; stop(): Pro
     PostgresServer.start(durable ? { fsync: 'on', synchronous_commit: 'on', full_page_writes: 'on' } : {}),
   mysql: () =>
     MysqlServer.start(durable ? { args: ['--innodb-flush-log-at-trx-commit=1', '--innodb-flush-method=fsync'] } : {}),
+  mongodb: () => MongodbServer.start(),
   etcd: () => EtcdServer.start(),
   zookeeper: async () => {
     const server = await ZookeeperServer.start();

@@ -40,6 +40,7 @@ export class TcpProxy {
   #refuses = false;
   #accepted = 0;
   #replyFilter: ((reply: Buffer) => boolean) | undefined;
+  #requestFilter: ((request: Buffer) => boolean) | undefined;
   #held: (() => void)[] = [];
 
   private constructor(
@@ -108,6 +109,27 @@ export class TcpProxy {
     });
   }
 
+  /**
+   * Holds back the next chunk of a request that `matches`, as a slow path does to one of several connections.
+   *
+   * @returns a function that delivers it on a new connection, and resolves when the server has replied
+   */
+  delayNextRequest(matches: (request: Buffer) => boolean): Promise<() => Promise<void>> {
+    return new Promise((resolve) => {
+      this.#requestFilter = (request) => {
+        if (!matches(request)) return true;
+        this.#requestFilter = undefined;
+        resolve(async () => {
+          const socket = connect(this.targetPort, this.targetHost);
+          socket.write(request);
+          await once(socket, 'data');
+          socket.destroy();
+        });
+        return false;
+      };
+    });
+  }
+
   /** Discards matching replies on the connections that are open now, for as long as they last. */
   mute(matches: (reply: Buffer) => boolean): void {
     for (const connection of this.#connections) connection.muted = matches;
@@ -162,7 +184,7 @@ export class TcpProxy {
     const upstream = connect(this.targetPort, this.targetHost);
     const connection: Connection = { client, upstream };
     this.#connections.add(connection);
-    this.#forward(connection, client, upstream, () => true);
+    this.#forward(connection, client, upstream, (request) => this.#requestFilter?.(request) ?? true);
     this.#forward(connection, upstream, client, (reply) => {
       if (connection.muted?.(reply) || this.#replyFilter?.(reply) === false) return false;
       return this.#isBlackHole || !this.#dropsReplies;

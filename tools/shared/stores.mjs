@@ -17,6 +17,7 @@ export const SERVERS = {
   redlock: entry('redlock', /^redlock:/),
   postgres: entry('postgres', /^postgres(ql)?:/),
   mysql: entry('mysql', /^mysql:/),
+  mongodb: entry('mongodb', /^mongodb(\+srv)?:/),
   etcd: entry('etcd', /^https?:/),
   zookeeper: entry('zookeeper', /^zookeeper:/),
 };

@@ -4,6 +4,7 @@ const ROWS = {
   redlock: { urls: ['redis://a', 'redis://b', 'redis://c'] },
   postgres: { connection: 'postgres://localhost/locks' },
   mysql: { connection: 'mysql://localhost/locks' },
+  mongodb: { url: 'mongodb://localhost/locks' },
   etcd: { hosts: 'http://localhost:2379' },
   zookeeper: { connectionString: 'localhost:2181' },
   sqlite: { filename: 'locks.db' },

@@ -52,7 +52,7 @@ export function requireTransfer({ name, store }: Backend, callSite: string): voi
   const reason = expiry === 'lease' ? 'it does not implement transfer()' : "its locks end with the holder's session";
   throw new LockOptionsError(
     `${callSite}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
-      'Use Redis, Redlock, PostgreSQL, MySQL or SQLite.',
+      'Use Redis, Redlock, PostgreSQL, MySQL, MongoDB or SQLite.',
   );
 }
 

@@ -14,7 +14,7 @@ interface LockSourceRegistry {
  * shutdown.
  *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
- * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, SQLite or memory
+ * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, MongoDB, SQLite or memory
  * @throws LockOptionsError when the store lacks either
  * @experimental It is tested against the store contract of `@nestjs/locks`, not against the package, and can change in
  *   any release.

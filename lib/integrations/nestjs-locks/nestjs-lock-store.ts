@@ -161,7 +161,7 @@ export function checkStore(given: LockStore): LockStore {
       expiry === 'lease' ? 'no fencing tokens' : 'locks that last as long as a session, and no ttl of their own';
     throw optionError(
       'lockStoreOf()',
-      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), postgresStore(), mysqlStore() or sqliteStore()`,
+      `the ${store.name} store has ${missing}, which @nestjs/locks needs. Use redisStore(), etcdStore(), postgresStore(), mysqlStore(), mongodbStore() or sqliteStore()`,
     );
   }
   return store;

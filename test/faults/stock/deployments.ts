@@ -1,6 +1,7 @@
 // Servers with the timing that they ship with. Those of the other tests are tuned to fail over quickly.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EtcdCluster } from '../../../tools/servers/etcd-cluster.js';
+import { MongodbReplicaSet } from '../../../tools/servers/mongodb-replica-set.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
 import { ask, eventually } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinelProcess } from '../../../tools/servers/redis/redis-sentinel-process.js';
@@ -57,6 +58,7 @@ export const TARGETS: readonly Target[] = [
     deploy: async () => replicated('postgres', await ReplicatedPostgres.start()),
   },
   { name: 'mysql', server: 'mysql', deploy: async () => replicated('mysql', await ReplicatedMysql.start()) },
+  { name: 'mongodb', server: 'mongodb', deploy: mongodb },
   { name: 'etcd', server: 'etcd', deploy: etcd },
   { name: 'zookeeper', server: 'zookeeper', deploy: zookeeper },
 ];
@@ -133,6 +135,16 @@ async function redlock(): Promise<Deployment> {
     members: nodes,
     fail: (fault) => cause(fault, nodes[0]!),
     stop: () => Promise.all(nodes.map((node) => node.stop())),
+  };
+}
+
+async function mongodb(): Promise<Deployment> {
+  const set = await MongodbReplicaSet.start();
+  return {
+    stores: [{ kind: 'mongodb', url: set.url }],
+    members: set.members,
+    fail: async (fault) => cause(fault, await set.primary()),
+    stop: () => set.stop(),
   };
 }
 

@@ -1,6 +1,7 @@
 import { Etcd3 } from 'etcd3';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
 import type { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { ADMIN, type MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import type { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
@@ -48,6 +49,20 @@ export function mysqlSessions(server: TestServer, limit: number): Gauge {
     }
   };
   return { name: 'sessions', limit, read };
+}
+
+/** The limit applies to every server. Members of a replica set connect to each other with another driver. */
+export function mongodbConnections(servers: readonly MongodbServer[], limit: number): Gauge {
+  const pipeline = [
+    { $currentOp: { idleConnections: true } },
+    { $match: { 'clientMetadata.driver.name': 'nodejs', appName: { $ne: ADMIN } } },
+    { $count: 'count' },
+  ];
+  const count = async (server: MongodbServer): Promise<number> => {
+    const { cursor } = await server.command({ aggregate: 1, pipeline, cursor: {} });
+    return Number(cursor.firstBatch[0]?.count ?? 0);
+  };
+  return { name: 'connections', limit, read: async () => Math.max(...(await Promise.all(servers.map(count)))) };
 }
 
 /** etcd has no metric for connections, so its sockets are counted at their other end, in the proxies. */

@@ -1,5 +1,6 @@
 import mysql, { type Connection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
+import type { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
 import { BLOCKED_KEY } from './arrivals.js';
@@ -32,6 +33,17 @@ export function partition(proxies: readonly TcpProxy[]): Outage {
     async begin() {
       for (const proxy of proxies) proxy.blackHole();
       return () => proxies.forEach((proxy) => proxy.heal());
+    },
+  };
+}
+
+/** Blocks all writes, as a backup by a snapshot of the file system does. */
+export function fsyncLock(server: MongodbServer): Outage {
+  return {
+    name: 'fsync-lock',
+    async begin() {
+      await server.command({ fsync: 1, lock: true });
+      return () => server.command({ fsyncUnlock: 1 });
     },
   };
 }

@@ -2,6 +2,7 @@ import type { RecordStore } from '../../../lib/idempotency/index.js';
 import type { LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
@@ -25,7 +26,7 @@ export type StoreConfig =
   | { readonly kind: 'cluster'; readonly nodes: Address[]; readonly library: RedisLibrary }
   | { readonly kind: 'redlock'; readonly urls: readonly string[]; readonly library?: RedisLibrary }
   | { readonly kind: 'etcd' | 'zookeeper'; readonly urls: readonly string[] }
-  | { readonly kind: 'postgres' | 'mysql'; readonly url: string }
+  | { readonly kind: 'postgres' | 'mysql' | 'mongodb'; readonly url: string }
   | { readonly kind: 'sqlite'; readonly filename: string };
 
 /**
@@ -48,6 +49,8 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
       return postgresStore({ connection: config.url, keepAlive: shortSessions ? '1s' : undefined });
     case 'mysql':
       return mysqlStore({ connection: config.url });
+    case 'mongodb':
+      return mongodbStore({ url: config.url });
     case 'etcd':
       return etcdStore({ hosts: config.urls });
     case 'zookeeper':
@@ -71,6 +74,8 @@ export async function createRecords(config: StoreConfig): Promise<RecordStore | 
       return postgresRecords({ connection: config.url });
     case 'mysql':
       return mysqlRecords({ connection: config.url });
+    case 'mongodb':
+      return mongodbRecords({ url: config.url });
     default:
       return undefined;
   }

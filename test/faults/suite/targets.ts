@@ -1,6 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { binary } from '../../../tools/servers/binaries.mjs';
 import { EtcdCluster } from '../../../tools/servers/etcd-cluster.js';
+import { FAST_ELECTIONS, MongodbReplicaSet } from '../../../tools/servers/mongodb-replica-set.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
 import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisSentinel } from '../../../tools/servers/redis/redis-sentinel.js';
@@ -18,6 +20,7 @@ import { until } from '../../support/time.js';
 import type { SeededRandom } from '../../support/workers/seeded-random.js';
 import {
   etcdGauges,
+  mongodbConnections,
   mysqlSessions,
   postgresSessions,
   redisConnections,
@@ -26,7 +29,7 @@ import {
 } from './gauges.js';
 import type { Effect } from './history.js';
 import { networkNemeses, outage, pauseServer, replicationNemeses, restartServer, type Nemesis } from './nemeses.js';
-import { mysqlBlocks, partition, postgresBlocks, stall, type Outage } from './outages.js';
+import { fsyncLock, mysqlBlocks, partition, postgresBlocks, stall, type Outage } from './outages.js';
 import type { RedisLibrary, StoreConfig } from './stores.js';
 
 /** The running servers of a store. */
@@ -67,6 +70,8 @@ export const TARGETS: readonly Target[] = [
   { name: 'redlock', server: 'redlock', deploy: redlock },
   { name: 'postgres', server: 'postgres', deploy: postgres },
   { name: 'mysql', server: 'mysql', deploy: mysql },
+  { name: 'mongodb', server: 'mongodb', deploy: mongodb },
+  { name: 'mongodb-replica-set', server: 'mongodb', deploy: mongodbReplicaSet },
   { name: 'etcd', server: 'etcd', deploy: etcd },
   { name: 'zookeeper', server: 'zookeeper', deploy: zookeeper },
   { name: 'sqlite', server: 'sqlite', deploy: sqlite },
@@ -286,6 +291,50 @@ async function redlock(): Promise<Deployment> {
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     },
   );
+}
+
+/** The locks and the records each have a pool, and two connections that monitor the server. */
+const MONGODB_CONNECTIONS = 2 * (20 + 2);
+
+async function mongodb(): Promise<Deployment> {
+  const server = await MongodbServer.start();
+  return behindProxies([server.port], ([address]) => ({ kind: 'mongodb', url: `mongodb://${address}/locks` }), {
+    nemeses: [pauseServer(() => server), restartServer(() => server)],
+    load: () => ({
+      outages: [stall([server]), fsyncLock(server)],
+      gauges: [mongodbConnections([server], MONGODB_CONNECTIONS)],
+    }),
+    stop: () => server.stop(),
+  });
+}
+
+/** The driver connects to the addresses that the members announce, so the workers have no proxies. */
+async function mongodbReplicaSet(): Promise<Deployment> {
+  const set = await MongodbReplicaSet.start(FAST_ELECTIONS);
+  const primary = () => set.primary();
+  const stallSecondaries: Outage = {
+    name: 'stall-secondaries',
+    begin: async () => stall(await set.secondaries()).begin(),
+  };
+  return {
+    stores: Array.from({ length: WORKERS }, () => ({ kind: 'mongodb', url: set.url })),
+    nemeses: [
+      pauseServer(primary),
+      restartServer((random) => random.pick(set.members)),
+      { name: 'switchover', run: () => set.stepDown() },
+      { ...restartServer(primary), name: 'failover' },
+      {
+        name: 'pause-secondaries',
+        async run({ random }) {
+          const resume = await stallSecondaries.begin();
+          await outage(random);
+          resume();
+        },
+      },
+    ],
+    load: { proxies: [], outages: [stallSecondaries], gauges: [mongodbConnections(set.members, MONGODB_CONNECTIONS)] },
+    stop: () => set.stop(),
+  };
 }
 
 async function etcd(): Promise<Deployment> {

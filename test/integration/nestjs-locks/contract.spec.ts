@@ -14,6 +14,7 @@ import {
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
@@ -21,6 +22,7 @@ import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
@@ -53,6 +55,10 @@ const backends: Record<string, () => Promise<Backend>> = {
   mysql: async () => {
     const server = await sharedMysql();
     return { create: () => mysqlStore({ connection: server.url }), stop: () => server.stop() };
+  },
+  mongodb: async () => {
+    const server = await MongodbServer.start();
+    return { create: () => mongodbStore({ url: server.url }), stop: () => server.stop() };
   },
   etcd: async () => {
     const server = await EtcdServer.start();

@@ -13,6 +13,7 @@ import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { createLockService } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
@@ -23,6 +24,7 @@ import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { freePort } from '../../../tools/servers/ports.js';
@@ -85,6 +87,16 @@ async function mysql(statement: string): Promise<Target> {
   };
 }
 
+async function mongodb(): Promise<Target> {
+  const server = await started(MongodbServer.start());
+  const data = { failCommands: ['findAndModify', 'update'], errorCode: 14_031 };
+  return {
+    store: mongodbStore({ url: server.url }),
+    records: mongodbRecords({ url: server.url }),
+    refuse: () => server.command({ configureFailPoint: 'failCommand', mode: 'alwaysOn', data }),
+  };
+}
+
 async function sqlite(reason: string): Promise<Target> {
   const { default: Database } = await import('better-sqlite3');
   const folder = mkdtempSync(join(tmpdir(), 'reasons-'));
@@ -120,6 +132,7 @@ const CASES: [server: string, reason: string, start: () => Promise<Target>][] = 
   ['postgres', 'too many connections', () => postgres('ALTER ROLE app CONNECTION LIMIT 0')],
   ['postgres', 'permission denied', () => postgres('REVOKE ALL ON ALL TABLES IN SCHEMA public FROM app')],
   ['mysql', 'read-only', () => mysql('SET GLOBAL read_only = 1')],
+  ['mongodb', 'Failing command', mongodb],
   ['sqlite', 'no space left', () => sqlite('no space left')],
   ['etcd', 'user name is empty', etcdWithAuthentication],
 ];

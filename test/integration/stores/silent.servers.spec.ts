@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
@@ -63,6 +64,11 @@ const stores: Record<string, Silent> = {
     call: NOT_MADE,
     // The library may be the first to give up.
     open: /mysql at 127.0.0.1:\d+\/app( within 1500 ms|: connect ETIMEDOUT)/,
+  },
+  mongodb: {
+    make: (connectTimeout: number) => mongodbStore({ url: `mongodb://${host()}/app`, connectTimeout }),
+    call: NOT_MADE,
+    open: /MongoDB at 127.0.0.1:\d+\/app failed: .*timed out/,
   },
   etcd: {
     make: (connectTimeout: number) => etcdStore({ hosts: `http://${host()}`, connectTimeout }),

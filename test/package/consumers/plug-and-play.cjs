@@ -18,11 +18,12 @@ const scenarios = {
   },
 
   async missing(api) {
-    const subpaths = ['/postgres', '/mysql', '/etcd', '/zookeeper', '/sqlite', '/memory', '/opentelemetry'];
+    const subpaths = ['/postgres', '/mysql', '/mongodb', '/etcd', '/zookeeper', '/sqlite', '/memory', '/opentelemetry'];
     const all = Object.assign({}, ...(await Promise.all(subpaths.map(load))));
     await refuseToStart(api, {
       'Install pg': { store: all.postgresStore({ connection: 'postgres://user@127.0.0.1:1/app' }) },
       'Install mysql2': { store: all.mysqlStore({ connection: 'mysql://user@127.0.0.1:1/app' }) },
+      'Install mongodb': { store: all.mongodbStore({ url: 'mongodb://127.0.0.1:1/app' }) },
       'Install etcd3': { store: all.etcdStore({ hosts: '127.0.0.1:1' }) },
       'Install node-zookeeper-client': { store: all.zookeeperStore({ connectionString: '127.0.0.1:1' }) },
       'install better-sqlite3': { store: all.sqliteStore({ filename: 'locks.db', driver: 'better-sqlite3' }) },

@@ -2,6 +2,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
@@ -49,6 +50,7 @@ describe.each([undefined, ''])('the address %j is refused', (unset) => {
     ['connection.uri', () => mysqlStore({ connection: { uri: value } })],
     ['connection.url', () => postgresStore({ connection: { url: value } })],
     ['connection.database', () => postgresStore({ connection: { host: 'db', database: value } })],
+    ['url', () => mongodbStore({ url: value, database: 'shop' })],
     ['hosts', () => etcdStore({ hosts: [value] })],
     ['connectionString', () => zookeeperStore({ connectionString: value })],
   ])('as %s', (name, create) => expect(create).toThrow(refusal(name)));
@@ -108,6 +110,7 @@ it.each<[string, (options: object) => unknown]>([
   ['urls', redlockStore],
   ['connection', postgresStore],
   ['filename', sqliteStore],
+  ['url', mongodbRecords as (options: object) => unknown],
   ['hosts', etcdStore],
   ['connectionString', zookeeperStore],
 ])('an undefined %s of %p is named, with the likely reason', (name, create) => {

@@ -9,6 +9,7 @@ const STORE_OPTIONS = {
   redlock: (context) => ({ urls: redlockUrls(context), prefix: 'bench' }),
   postgres: ({ postgresUrl }) => ({ connection: postgresUrl }),
   mysql: ({ mysqlUrl }) => ({ connection: mysqlUrl }),
+  mongodb: ({ mongodbUrl }) => ({ url: mongodbUrl }),
   sqlite: ({ sqliteFile }) => ({ filename: sqliteFile, driver: sqliteDriver() }),
   etcd: ({ etcdUrl }) => ({ hosts: etcdUrl, prefix: 'bench' }),
   zookeeper: (context) => ({ connectionString: zookeeperAddress(context), root: '/bench' }),

@@ -8,7 +8,7 @@ export const SUITES = {
   nest: { servers: ['redis'] },
   redis: { servers: ['redis'] },
   'hot-key': { servers: ['redis'], roundTrips: [0, 2] },
-  stores: { servers: ['redlock', 'postgres', 'mysql', 'etcd', 'zookeeper'] },
+  stores: { servers: ['redlock', 'postgres', 'mysql', 'mongodb', 'etcd', 'zookeeper'] },
   permits: { servers: SERVERS_WITH_PERMITS, roundTrips: [0, 20] },
   // Selected by --against.
   against: { servers: ['redis'], onRequest: true },

@@ -10,7 +10,15 @@ export const title = 'Other stores: free keys, compared with bare commands';
 const maxWarmUpMs = 2_000;
 const FAST = freeKeys({ maxWarmUpMs });
 const SLOW = freeKeys({ maxWarmUpMs, oneCallerCalls: 30, inFlightCalls: 4 * IN_FLIGHT });
-const SCENARIOS = { redlock: FAST, postgres: SLOW, mysql: SLOW, sqlite: FAST, etcd: SLOW, zookeeper: SLOW };
+const SCENARIOS = {
+  redlock: FAST,
+  postgres: SLOW,
+  mysql: SLOW,
+  mongodb: SLOW,
+  sqlite: FAST,
+  etcd: SLOW,
+  zookeeper: SLOW,
+};
 
 export async function run(context) {
   const stores = {};

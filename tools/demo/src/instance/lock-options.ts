@@ -1,6 +1,7 @@
 import type { LockModuleOptions, LockStore } from 'nestjs-distributed-lock';
 import { etcdStore } from 'nestjs-distributed-lock/etcd';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
+import { mongodbStore } from 'nestjs-distributed-lock/mongodb';
 import { mysqlStore } from 'nestjs-distributed-lock/mysql';
 import { redlockStore } from 'nestjs-distributed-lock/redlock';
 import { zookeeperStore } from 'nestjs-distributed-lock/zookeeper';
@@ -35,6 +36,7 @@ function storeAt(url: string): LockStore {
     return redlockStore({ urls: nodes.map((node) => `redis://${node}`) });
   }
   if (url.startsWith('mysql:')) return mysqlStore({ connection: url });
+  if (url.startsWith('mongodb')) return mongodbStore({ url });
   if (url.startsWith('http')) return etcdStore({ hosts: url });
   // ZooKeeper locks expire with the session, regardless of their ttl.
   if (url.startsWith('zookeeper:'))

@@ -1,0 +1,3 @@
+export type { MongodbOptions } from './mongodb-options.js';
+export { mongodbRecords } from './mongodb-records.js';
+export { mongodbStore } from './mongodb-store.js';

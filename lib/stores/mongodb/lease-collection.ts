@@ -1,0 +1,277 @@
+import { createHash, randomUUID } from 'node:crypto';
+import type { Collection, Document, Filter } from 'mongodb';
+import { systemClock } from '../../core/contract/index.js';
+import { isUnsent } from '../../core/errors/index.js';
+import { KeyMap } from '../../utils/key-map.js';
+import type { LeaseRequest } from '../common/lease-hold.js';
+import { Lifecycle, type Opening } from '../common/lifecycle.js';
+import { trackingUnsent } from '../common/store-errors.js';
+import { Throttle } from '../common/throttle.js';
+import { connect, serverTimeoutOf, type Connection } from './mongodb-client.js';
+import { commandError, serverCodeOf, unsupportedError } from './mongodb-errors.js';
+import type { MongodbSettings } from './mongodb-options.js';
+
+/** The fields that the documents of locks and of records have in common. */
+interface LeaseDocument {
+  /** A hash of the key. A string would be compared by the collation of the collection. */
+  _id: Buffer;
+  key?: string;
+  owner?: string | null;
+  /** The end of the lease. After it, the document counts as absent. */
+  expiresAt?: Date | null;
+  /** Unique to the last grant or renewal. */
+  revision?: string;
+  /** The revisions of acquisitions that have had no reply, and must have no effect if they still arrive. */
+  cancelled?: string[];
+  /** The time at which the TTL index deletes the document. */
+  sweepAt: Date;
+}
+
+/**
+ * The throttles keep the driver's own queue short, which neither drops the request of a caller that has left nor lets a
+ * renewal pass a burst.
+ */
+interface Resources extends Connection<LeaseDocument> {
+  readonly acquisitions: Throttle;
+  readonly updates: Throttle;
+}
+
+/** An acquisition, as aggregation expressions on the key's document. */
+export interface Acquisition extends LeaseRequest {
+  /** The fields to set before the conditions are evaluated. */
+  readonly before?: Document;
+  /** The conditions under which the owner gets a lease, each with the further fields to set. The first one applies. */
+  readonly grants: readonly (readonly [condition: Document, fields: Document])[];
+  /** The fields to set if none applies. */
+  readonly otherwise?: Document;
+}
+
+interface Decision<T> {
+  /** Whether the owner has been granted a lease. */
+  readonly acquired: boolean;
+  /** The document after the acquisition. */
+  readonly found: T;
+  /** The time at which the acquisition was sent, on the monotonic clock. */
+  readonly start: number;
+}
+
+/** The fields to set in the key's document if the condition is true. Both are aggregation expressions. */
+interface Update {
+  readonly key: string;
+  readonly condition: Document;
+  readonly fields: Document;
+}
+
+/** What differs between the documents of locks and of records. */
+interface Schema {
+  /** A part of the hash of a key, so that locks and records can share a collection. */
+  readonly kind: 'lock' | 'record';
+  /** The fields that are read. */
+  readonly projection: Document;
+  /** Returns an acquisition of a free key, with which the start-up tests the server. */
+  probe(request: LeaseRequest): Acquisition;
+}
+
+/**
+ * How long a document outlasts its lease. It keeps the last fencing token, in case the server's clock goes back, and
+ * the cancelled acquisitions.
+ */
+const RETENTION_MS = 600_000;
+/** Limits the size of the document of a key that is always in use. */
+const MAX_CANCELLED = 100;
+
+/** The server's time, which is constant during one command. */
+export const NOW = '$$NOW';
+export const IS_LIVE = { $gt: ['$expiresAt', NOW] };
+
+/** Wraps a string for use in an expression, where one that begins with `$` would name a field. */
+export const literal = (value: string): Document => ({ $literal: value });
+
+export const isHeldBy = (owner: string): Document => ({ $and: [{ $eq: ['$owner', literal(owner)] }, IS_LIVE] });
+
+const after = (duration: number): Document => ({ $add: [NOW, Math.ceil(duration)] });
+
+/**
+ * Returns the fields of a lease of `ttl` ms. They always change the document, because a deposed primary reports a
+ * write without effect as replicated to a majority.
+ */
+export function leaseOf(ttl: number, revision: string = randomUUID()): Document {
+  return { expiresAt: after(ttl), sweepAt: after(ttl + RETENTION_MS), revision };
+}
+
+/** The fields that end a lease. */
+export const NO_LEASE = { owner: null, expiresAt: null };
+
+/**
+ * Leases in a collection, with one document for each key. Every decision is one atomic update of that document, made
+ * by the primary on its own clock. Each method rejects with a `LockStoreError` if its outcome is unknown.
+ */
+export class LeaseCollection<T extends Document> {
+  readonly #lifecycle: Lifecycle<Resources>;
+  readonly #timeout: { readonly maxTimeMS: number };
+  /** The revisions of the acquisitions that may still arrive at the server, by owner and key. */
+  readonly #unanswered = new KeyMap<Set<string>>();
+
+  constructor(
+    private readonly settings: MongodbSettings,
+    private readonly schema: Schema,
+  ) {
+    this.#timeout = { maxTimeMS: serverTimeoutOf(settings) };
+    this.#lifecycle = new Lifecycle({
+      name: 'mongodb',
+      open: async (opening) => {
+        const connection = await connect<LeaseDocument>(settings, opening, (collection) => this.#probe(collection));
+        const poolSize = connection.client.options.maxPoolSize || Infinity;
+        return { ...connection, acquisitions: new Throttle(poolSize), updates: new Throttle(poolSize) };
+      },
+      close: ({ client }) => client.close(),
+    });
+  }
+
+  open(onRetry?: Opening['onRetry']): Promise<void> {
+    return this.#lifecycle.open(onRetry);
+  }
+
+  close(): Promise<void> {
+    return this.#lifecycle.close();
+  }
+
+  /** @param signal drops the acquisition if it has not been sent yet */
+  acquire(acquisition: Acquisition, signal?: AbortSignal): Promise<Decision<T>> {
+    return trackingUnsent((onSend) =>
+      this.#lifecycle.get().acquisitions.run(signal, async () => {
+        await this.cancel(acquisition.key, acquisition.owner);
+        onSend();
+        return this.#send(acquisition);
+      }),
+    );
+  }
+
+  /**
+   * Cancels the owner's acquisitions that have had no reply. The driver sends requests on several connections, so one
+   * that has timed out can arrive after its clean-up, or after a retry and its release, and would take the key again.
+   */
+  async cancel(key: string, owner: string): Promise<void> {
+    const caller = callerOf(key, owner);
+    const revisions = [...(this.#unanswered.get(caller) ?? [])];
+    if (revisions.length === 0) return;
+    const cancelled = { $slice: [{ $concatArrays: [{ $ifNull: ['$cancelled', []] }, revisions] }, -MAX_CANCELLED] };
+    const update = [{ $set: { cancelled, sweepAt: { $max: ['$sweepAt', after(RETENTION_MS)] } } }];
+    await this.#run((collection) =>
+      collection.updateOne({ _id: this.#idOf(key) }, update, { upsert: true, ...this.#timeout }),
+    );
+    for (const revision of revisions) this.#forget(caller, revision);
+  }
+
+  /** Applies an update, and returns whether its condition was true. */
+  async update(update: Update): Promise<boolean> {
+    const { filter, update: pipeline } = this.#statementOf(update);
+    const send = () => this.#run((collection) => collection.updateOne(filter, pipeline, this.#timeout));
+    const { matchedCount } = await this.#lifecycle.get().updates.run(undefined, send);
+    return matchedCount === 1;
+  }
+
+  /** Applies updates with one command, and returns the number of those whose condition was true. */
+  async updateAll(updates: readonly Update[]): Promise<number> {
+    const operations = updates.map((update) => ({ updateOne: this.#statementOf(update) }));
+    const { matchedCount } = await this.#run((collection) => collection.bulkWrite(operations, this.#timeout));
+    return matchedCount;
+  }
+
+  /** Returns the documents of those keys that have a live lease. */
+  findKeys(keys: readonly string[]): Promise<T[]> {
+    return this.#find({ _id: { $in: keys.map((key) => this.#idOf(key)) }, $expr: IS_LIVE }, keys.length);
+  }
+
+  /** Returns up to `limit` documents that have a live lease and meet all `conditions`. */
+  findWhere(conditions: readonly Document[], limit: number): Promise<T[]> {
+    // Implied by IS_LIVE, but lets the server skip most released keys with the TTL index.
+    const isRecent = { $gt: ['$sweepAt', after(RETENTION_MS)] };
+    return this.#find({ $expr: { $and: [isRecent, IS_LIVE, ...conditions] } }, limit);
+  }
+
+  #find(filter: Filter<LeaseDocument>, limit: number): Promise<T[]> {
+    const options = { projection: this.schema.projection, limit, ...this.#timeout };
+    return this.#run((collection) => collection.find<T>(filter, options).toArray());
+  }
+
+  /** Sends an acquisition, and remembers it for as long as it may still arrive. */
+  async #send(acquisition: Acquisition): Promise<Decision<T>> {
+    const [caller, revision] = [callerOf(acquisition.key, acquisition.owner), randomUUID()];
+    this.#unanswered.set(caller, new Set(this.#unanswered.get(caller)).add(revision));
+    const forget = (): void => this.#forget(caller, revision);
+    try {
+      const decision = await this.#run((collection) => this.#decide(collection, acquisition, revision));
+      forget();
+      return decision;
+    } catch (error) {
+      if (isUnsent(error) || serverCodeOf((error as Error).cause) !== undefined) forget();
+      // The engine gives up its clean-up during a long outage.
+      else systemClock.after(RETENTION_MS, forget);
+      throw error;
+    }
+  }
+
+  async #decide(
+    collection: Collection<LeaseDocument>,
+    acquisition: Acquisition,
+    revision: string,
+  ): Promise<Decision<T>> {
+    const { key, owner, ttl, before, grants, otherwise = {} } = acquisition;
+    const lease = { key: literal(key), owner: literal(owner), ...leaseOf(ttl, revision) };
+    const branches = [
+      { case: { $in: [revision, { $ifNull: ['$cancelled', []] }] }, then: {} },
+      ...grants.map(([condition, fields]) => ({ case: condition, then: { ...fields, ...lease } })),
+    ];
+    const decision = { $replaceWith: { $mergeObjects: ['$$ROOT', { $switch: { branches, default: otherwise } }] } };
+    const start = systemClock.now();
+    // With a filter on `_id` alone, the server itself retries an upsert that races with another.
+    const { value } = await collection.findOneAndUpdate(
+      { _id: this.#idOf(key) },
+      before === undefined ? [decision] : [{ $set: before }, decision],
+      {
+        upsert: true,
+        returnDocument: 'after',
+        projection: { ...this.schema.projection, revision: 1 },
+        // The only form of the result that all versions of the driver have.
+        includeResultMetadata: true,
+        ...this.#timeout,
+      },
+    );
+    if (value === null) throw new Error('an upsert has returned no document');
+    return { acquired: value.revision === revision, found: value as Document as T, start };
+  }
+
+  async #probe(collection: Collection<LeaseDocument>): Promise<void> {
+    // With a ttl of 0, the key is never listed.
+    const acquisition = this.schema.probe({ key: `probe:${randomUUID()}`, owner: 'probe', ttl: 0 });
+    const { acquired } = await this.#decide(collection, acquisition, randomUUID());
+    if (!acquired) throw unsupportedError('it has not applied an update pipeline correctly', this.settings);
+    await collection.deleteOne({ _id: this.#idOf(acquisition.key) }, this.#timeout);
+  }
+
+  #statementOf({ key, condition, fields }: Update) {
+    return { filter: { _id: this.#idOf(key), $expr: condition }, update: [{ $set: fields }] };
+  }
+
+  async #run<R>(command: (collection: Collection<LeaseDocument>) => Promise<R>): Promise<R> {
+    const { collection } = this.#lifecycle.get();
+    try {
+      return await command(collection);
+    } catch (error) {
+      throw commandError(error, this.settings);
+    }
+  }
+
+  #idOf(key: string): Buffer {
+    return createHash('sha256').update(`${this.schema.kind}:${key}`).digest();
+  }
+
+  #forget(caller: string, revision: string): void {
+    const revisions = this.#unanswered.get(caller);
+    revisions?.delete(revision);
+    if (revisions?.size === 0) this.#unanswered.delete(caller);
+  }
+}
+
+const callerOf = (key: string, owner: string): string => `${owner} ${key}`;

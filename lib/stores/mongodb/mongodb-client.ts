@@ -1,0 +1,144 @@
+import type { Collection, Db, Document, MongoClient, MongoClientOptions } from 'mongodb';
+import { systemClock } from '../../core/contract/index.js';
+import { detailOf, isLockError } from '../../core/errors/index.js';
+import { loadPackage, optionalPackage } from '../../core/load-package.js';
+import { optionError } from '../../core/options/index.js';
+import { unlessAborted } from '../../utils/cancellation.js';
+import { sleep } from '../../utils/clock.js';
+import type { Opening } from '../common/lifecycle.js';
+import { isFailover, serverCodeOf, startUpError, unsupportedError } from './mongodb-errors.js';
+import type { MongodbSettings } from './mongodb-options.js';
+
+const driver = optionalPackage(
+  'mongodb',
+  'MongoClient',
+  async (rethrow) => {
+    try {
+      return await import('mongodb');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  { version: '4', exports: 'MongoServerError' },
+);
+
+/** The wire version of MongoDB 5.0. Unlike `buildInfo`, `hello` is also allowed by the strict Stable API. */
+const MIN_WIRE_VERSION = 13;
+const INDEX_OPTIONS_CONFLICT = 85;
+/** How long a start-up waits for a failover. A stock replica set takes up to 30 s to replace a frozen primary. */
+const FAILOVER_TIMEOUT_MS = 45_000;
+const FAILOVER_RETRY_MS = 250;
+
+/** The options that apply unless `url` or `options` has them. */
+const DEFAULTS = {
+  // The driver's 100 would all be opened at once when the server stalls, in every process.
+  maxPoolSize: 20,
+  // Replaces a connection before a NAT gateway would silently drop it.
+  maxIdleTimeMS: 60_000,
+};
+
+/** The driver's defaults for decoding a reply. */
+const DECODING = { raw: false, fieldsAsRaw: {}, promoteValues: true, promoteLongs: true, useBigInt64: false };
+
+/** An open client, and the store's collection. */
+export interface Connection<T extends Document> {
+  readonly client: MongoClient;
+  readonly collection: Collection<T>;
+}
+
+/**
+ * Connects, and creates the collection with its TTL index on `sweepAt`.
+ *
+ * @param probe runs the store's own commands, so that a missing right or feature is found at start-up
+ */
+export async function connect<T extends Document>(
+  settings: MongodbSettings,
+  { signal, onRetry }: Opening,
+  probe: (collection: Collection<T>) => Promise<void>,
+): Promise<Connection<T>> {
+  const client = await createClient(settings);
+  // Until `connectTimeout` has elapsed, only this event tells why a server cannot be reached.
+  client.on('serverHeartbeatFailed', ({ failure }) => onRetry(failure));
+  const database = client.db(settings.database);
+  // These replace the settings of the client, which has read them from the application's connection string.
+  const collection = database.collection<T>(settings.collection, {
+    writeConcern: { w: 'majority', wtimeoutMS: serverTimeoutOf(settings) },
+    readConcern: { level: 'local' },
+    readPreference: 'primary',
+  });
+
+  const deadline = systemClock.now() + FAILOVER_TIMEOUT_MS;
+  const prepare = async (): Promise<void> => {
+    while (!signal.aborted) {
+      try {
+        await client.connect();
+        await createIndex(database, collection, settings);
+        return await probe(collection);
+      } catch (error) {
+        if (!isFailover(error) || systemClock.now() > deadline) throw error;
+        onRetry(error);
+        await sleep(systemClock, FAILOVER_RETRY_MS);
+      }
+    }
+  };
+
+  const prepared = prepare();
+  try {
+    await unlessAborted(prepared, signal);
+    client.removeAllListeners('serverHeartbeatFailed');
+    return { client, collection };
+  } catch (error) {
+    const close = () => client.close().catch(() => undefined);
+    // Twice, because a client that is still resolving its hosts connects although it was closed.
+    void Promise.allSettled([close(), prepared]).then(close);
+    throw isLockError(error) ? error : startUpError(error, settings);
+  }
+}
+
+/**
+ * Returns the time in ms after which the server ends a command. It is shorter than the client's timeout, so that
+ * blocked commands do not accumulate on the server, each with a connection that the client has already replaced.
+ */
+export function serverTimeoutOf({ commandTimeout }: MongodbSettings): number {
+  return Math.ceil(commandTimeout * 0.9);
+}
+
+async function createClient(settings: MongodbSettings): Promise<MongoClient> {
+  const { callSite, url, options, commandTimeout, connectTimeout } = settings;
+  const advice = 'url needs the MongoDB driver. Install mongodb, in the version that your Mongoose uses.';
+  const { MongoClient } = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
+  try {
+    // With `timeoutMS`, the driver ignores the other timeouts. An option that is undefined does not override the URL.
+    return new MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
+      ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !new RegExp(`[?&]${name}=`, 'i').test(url))),
+      ...options,
+      ...DECODING,
+      timeoutMS: undefined,
+      // The engine retries, and has to know whether a failed request was sent.
+      retryWrites: false,
+      serverSelectionTimeoutMS: connectTimeout,
+      waitQueueTimeoutMS: connectTimeout,
+      connectTimeoutMS: connectTimeout,
+      socketTimeoutMS: commandTimeout,
+    } as unknown as MongoClientOptions);
+  } catch (error) {
+    // Without a cause, whose message can quote the connection string.
+    throw optionError(
+      callSite,
+      `the driver refuses url or options: ${detailOf(error).replace(/mongodb\S*:\/\/\S*/g, '…')}`,
+    );
+  }
+}
+
+async function createIndex<T extends Document>(database: Db, collection: Collection<T>, settings: MongodbSettings) {
+  const { maxWireVersion, setName } = await database.command({ hello: 1 });
+  if (!(maxWireVersion >= MIN_WIRE_VERSION)) throw unsupportedError('it is older than MongoDB 5.0', settings);
+  // By default, an index build waits for every member, even for one that is down.
+  const quorum = setName === undefined ? {} : { commitQuorum: 'majority' };
+  try {
+    await collection.createIndex({ sweepAt: 1 }, { expireAfterSeconds: 0, ...quorum });
+  } catch (error) {
+    // An administrator has created the index with another name or delay.
+    if (serverCodeOf(error) !== INDEX_OPTIONS_CONFLICT) throw error;
+  }
+}

@@ -1,0 +1,126 @@
+import { unescape } from 'node:querystring';
+import {
+  CHECK_VARIABLE,
+  hasMethod,
+  isObject,
+  optionError,
+  readOptions,
+  rules,
+  serverUrl,
+  type Duration,
+  type RulesFor,
+} from '../../core/options/index.js';
+
+/**
+ * The options of {@link mongodbStore} and {@link mongodbRecords}.
+ *
+ * @experimental It can change in any release.
+ */
+export interface MongodbOptions {
+  /**
+   * The `mongodb://` or `mongodb+srv://` connection string, such as the one that Mongoose is given. The store creates
+   * its own client from it. `undefined` is refused, so that an unset variable is found at start-up.
+   */
+  readonly url: string | URL | undefined;
+  /** The name of the database. @default the database in `url` */
+  readonly database?: string | undefined;
+  /**
+   * The name of the collection, which is created if it is missing. Processes must use the same one to exclude each
+   * other.
+   *
+   * @default 'distributed_lock' for locks, and 'idempotency_record' for records
+   */
+  readonly collection?: string | undefined;
+  /**
+   * Further options of the driver's `MongoClient`, such as `tlsCAFile` or `maxPoolSize`. Here and in `url`, the store
+   * overrides read and write concerns, the read preference, retryable writes and timeouts.
+   */
+  readonly options?: object | undefined;
+  /**
+   * The timeout of one command, including its replication to a majority. That can take 2 s after a failover.
+   * @default '5s'
+   */
+  readonly commandTimeout?: Duration | undefined;
+  /** The timeout for finding the primary, and for obtaining a connection to it. @default '4s' */
+  readonly connectTimeout?: Duration | undefined;
+}
+
+export interface MongodbSettings {
+  /** The function that has received the options, for error messages. */
+  readonly callSite: string;
+  readonly url: string;
+  /** The hosts and the database, without credentials. */
+  readonly address: string;
+  readonly database: string;
+  readonly collection: string;
+  readonly options: Readonly<Record<string, unknown>>;
+  readonly commandTimeout: number;
+  readonly connectTimeout: number;
+}
+
+const EXAMPLE_URL = "'mongodb://user:password@host:27017/database'";
+
+/** One of these is a method of the `mongoose` module, a Mongoose connection, a `MongoClient` and a `Db`. */
+const CLIENT_METHODS = ['createConnection', 'collection', 'db'];
+
+const checkUrl = serverUrl({
+  protocols: ['mongodb:', 'mongodb+srv:'],
+  example: EXAMPLE_URL,
+  problem: ({ hostname }) => (hostname === '' ? 'has no host' : undefined),
+});
+
+const databaseName = rules.text(
+  'a name of 1 to 63 characters without spaces or any of / \\ . " $',
+  /^[^\s/\\."$\0]{1,63}$/,
+);
+
+const RULES = {
+  url: readUrl,
+  database: rules.optional(databaseName),
+  collection: rules.optional(
+    rules.text("a name without '$' that does not begin with 'system.'", /^(?!system\.)[^$\0]+$/),
+  ),
+  options: rules.withDefault({}, rules.object),
+  commandTimeout: rules.durationOr(5_000),
+  // Shorter than the default `wait`, so that a call reports the connection error before it times out.
+  connectTimeout: rules.durationOr(4_000),
+} satisfies RulesFor<MongodbOptions>;
+
+/** @throws LockOptionsError */
+export function readMongodbOptions(
+  given: MongodbOptions,
+  callSite: string,
+  defaultCollection: string,
+): MongodbSettings {
+  const values: unknown[] = isObject(given) ? [given, ...Object.values(given)] : [];
+  if (values.some((value) => CLIENT_METHODS.some((method) => hasMethod(value, method)))) {
+    throw optionError(
+      callSite,
+      'a Mongoose connection or a MongoDB client is given, but the store creates its own client. ' +
+        'Pass the URI instead: { url: process.env.MONGODB_URI }',
+    );
+  }
+  const settings = readOptions({ callSite, example: `{ url: ${EXAMPLE_URL} }` }, RULES, given);
+  const { url, options, collection = defaultCollection } = settings;
+  if (options['dbName'] !== undefined) throw optionError(callSite, 'options.dbName has no effect. Pass it as database');
+  // The driver would use the database `test`.
+  if (settings.database === undefined && url.database === '') {
+    throw optionError(callSite, `url names no database. Add it, as in ${EXAMPLE_URL}, or set the option database`);
+  }
+  const database = settings.database ?? databaseName(url.database, 'the database in url', callSite);
+  return { ...settings, callSite, url: url.text, address: `${url.hosts}/${database}`, database, collection };
+}
+
+/** Validates a connection string. Unlike a URL, it can list several hosts, so it is checked with each of them. */
+function readUrl(value: unknown, name: string, callSite: string): Record<'text' | 'hosts' | 'database', string> {
+  if (value === undefined) {
+    throw optionError(
+      callSite,
+      `${name} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`,
+    );
+  }
+  const text = typeof value === 'string' ? value : checkUrl(value, name, callSite);
+  const [, start = text, hosts = '', rest = ''] = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s.exec(text) ?? [];
+  for (const host of hosts.split(',')) checkUrl(start + host + rest, name, callSite);
+  return { text, hosts, database: unescape(/^\/([^?]*)/.exec(rest)?.[1] ?? '') };
+}

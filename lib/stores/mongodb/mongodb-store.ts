@@ -1,0 +1,256 @@
+import type { Document } from 'mongodb';
+import {
+  duplicable,
+  leaseDeadline,
+  systemClock,
+  type AcquireRequest,
+  type AcquireResult,
+  type ListedKey,
+  type ListRequest,
+  type LockStore,
+  type RenewOutcome,
+  type RenewRequest,
+  type StoreGuarantees,
+  type StoreHold,
+  type StoreInspection,
+  type TransferRequest,
+} from '../../core/contract/index.js';
+import { jitter } from '../../utils/backoff.js';
+import { LeaseHold, renewLeases, type LeaseRequest } from '../common/lease-hold.js';
+import {
+  IS_LIVE,
+  isHeldBy,
+  LeaseCollection,
+  leaseOf,
+  literal,
+  NO_LEASE,
+  NOW,
+  type Acquisition,
+} from './lease-collection.js';
+import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
+
+/**
+ * Creates a store that keeps locks in MongoDB 5.0 or later, standalone or as a replica set. It needs the package
+ * `mongodb`, which Mongoose brings.
+ *
+ * A lock is a lease in the key's document. Writes go to the primary with majority write concern, and times are those
+ * of the server. Waiters poll, and a free key is reserved for the process that has waited longest. Only exclusive
+ * locks are supported.
+ *
+ * @example
+ * ```ts
+ * LockModule.forRoot({ store: mongodbStore({ url: process.env.MONGODB_URI }) })
+ * ```
+ * @throws LockOptionsError if an option is missing, unknown or out of range
+ * @experimental It has not been run on Atlas, and can change in any release.
+ */
+export function mongodbStore(options: MongodbOptions): LockStore {
+  const settings = readMongodbOptions(options, 'mongodbStore', 'distributed_lock');
+  return duplicable(() => new MongodbStore(settings));
+}
+
+/** The document of a key that has been granted at least once, as it is read. */
+interface LockDocument {
+  readonly key: string;
+  readonly owner: string;
+  readonly label: string;
+  /** The token of the last grant. */
+  readonly fence: number;
+  readonly acquiredAt: Date;
+  readonly expiresAt: Date | null;
+  /** The waiting processes, oldest first. An entry expires at `until`, unless its process polls again. */
+  readonly waiters: readonly { readonly owner: string; readonly until: Date }[];
+  /** The server's time of the command. It is not stored. */
+  readonly now: Date;
+}
+
+const PROJECTION = { key: 1, owner: 1, label: 1, fence: 1, acquiredAt: 1, expiresAt: 1, waiters: 1, now: NOW };
+
+const POLL_MS = { min: 10, max: 250 };
+const RENEWALS_PER_COMMAND = 250;
+
+/**
+ * The expiry of a waiter's entry: in one to two seconds, which is how long a crashed waiter can keep a free key from
+ * the others. It is a whole second, so that most polls leave the document unchanged and are not replicated.
+ */
+const WAITER_EXPIRY = { $add: [{ $dateTrunc: { date: NOW, unit: 'second' } }, 2_000] };
+
+/** The last token plus one, or the time in microseconds, which keeps tokens growing after a document is deleted. */
+const NEXT_FENCE = { $max: [{ $add: ['$fence', 1] }, { $multiply: [{ $toLong: NOW }, 1_000] }] };
+
+class MongodbStore implements LockStore {
+  readonly name = 'mongodb';
+  readonly modes = ['exclusive'] as const;
+  readonly guarantees: StoreGuarantees = {
+    ownership: true,
+    fencing: 'per-key',
+    // A new primary has every grant, but judges its expiry by another clock.
+    survivesFailover: false,
+    // A waiter whose poll is late loses its position.
+    fifo: false,
+    reach: 'network',
+    expiry: 'lease',
+    wakeUp: 'poll',
+  };
+  readonly description: string;
+  readonly #leases: LeaseCollection<LockDocument>;
+
+  constructor(settings: MongodbSettings) {
+    this.description = settings.address;
+    this.#leases = new LeaseCollection(settings, {
+      kind: 'lock',
+      projection: PROJECTION,
+      probe: (request) => acquisitionOf({ ...request, label: '', wait: true }),
+    });
+  }
+
+  open(onRetry?: (cause: unknown) => void): Promise<void> {
+    return this.#leases.open(onRetry);
+  }
+
+  async acquire(request: AcquireRequest): Promise<AcquireResult> {
+    const { acquired, found, start } = await this.#leases.acquire(acquisitionOf(request), request.signal);
+    if (acquired) return { acquired, hold: this.#holdOf(request, found, start) };
+    const holder = inspectionOf(found);
+    const position = found.waiters.findIndex(({ owner }) => owner === request.owner);
+    return { acquired, holder, retryIn: pollDelay(holder?.age ?? 0, position) };
+  }
+
+  renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
+    return renewLeases(requests, RENEWALS_PER_COMMAND, async (leases) => {
+      const start = systemClock.now();
+      const updates = leases.map(({ key, owner, ttl }) => ({ key, condition: isHeldBy(owner), fields: leaseOf(ttl) }));
+      if ((await this.#leases.updateAll(updates)) === leases.length) return { start, reply: leases.map(() => true) };
+      // The reply has only a count. No lease is ever revived, so those that are still held have been renewed.
+      const held = await this.#leases.findKeys(leases.map(({ key }) => key));
+      const owners = new Map(held.map(({ key, owner }) => [key, owner]));
+      return { start, reply: leases.map(({ key, owner }) => owners.get(key) === owner) };
+    });
+  }
+
+  release(key: string, owner: string): Promise<boolean> {
+    return this.#leases.update({ key, condition: isHeldBy(owner), fields: NO_LEASE });
+  }
+
+  async abandon(key: string, owner: string): Promise<void> {
+    await this.#leases.cancel(key, owner);
+    await this.#leases.updateAll([
+      { key, condition: isHeldBy(owner), fields: NO_LEASE },
+      { key, condition: isWaiting(owner), fields: { waiters: waitersExcept(owner) } },
+    ]);
+  }
+
+  async transfer(request: TransferRequest): Promise<StoreHold | undefined> {
+    const { key, from, owner, label, ttl } = request;
+    const { acquired, found, start } = await this.#leases.acquire({
+      key,
+      owner,
+      ttl,
+      grants: [[isHeldBy(from), newHolder(label)]],
+      // If the key had no document, the one that the upsert creates must be swept.
+      otherwise: { sweepAt: { $ifNull: ['$sweepAt', NOW] } },
+    });
+    return acquired ? this.#holdOf(request, found, start) : undefined;
+  }
+
+  async inspect(key: string): Promise<StoreInspection | undefined> {
+    const [found] = await this.#leases.findKeys([key]);
+    return found && inspectionOf(found);
+  }
+
+  async list({ prefix, exclude, limit }: ListRequest): Promise<ListedKey[]> {
+    // Records, which may share the collection, have no token.
+    const conditions = [{ $gt: ['$fence', 0] }, startsWith(prefix)];
+    if (exclude !== undefined) conditions.push({ $not: startsWith(exclude) });
+    const held = await this.#leases.findWhere(conditions, limit);
+    return held.map((found) => ({ key: found.key, ...inspectionOf(found) }));
+  }
+
+  forceRelease(key: string): Promise<boolean> {
+    return this.#leases.update({ key, condition: IS_LIVE, fields: NO_LEASE });
+  }
+
+  close(): Promise<void> {
+    return this.#leases.close();
+  }
+
+  #holdOf({ key, owner, ttl }: LeaseRequest, { fence }: LockDocument, start: number): StoreHold {
+    return new LeaseHold(key, owner, BigInt(fence), leaseDeadline(start, ttl), this);
+  }
+}
+
+/**
+ * Grants a free key unless another process has waited longer. With polling alone, a busy process would take the key
+ * again straight after its release, and the others would starve.
+ */
+function acquisitionOf({
+  key,
+  owner,
+  label,
+  ttl,
+  wait,
+}: LeaseRequest & Pick<AcquireRequest, 'label' | 'wait'>): Acquisition {
+  const isFirst = { $eq: [{ $ifNull: [{ $first: '$waiters.owner' }, literal(owner)] }, literal(owner)] };
+  const entry = { owner: literal(owner), until: WAITER_EXPIRY };
+  const refreshed = {
+    $map: { input: '$waiters', in: { $cond: [{ $eq: ['$$this.owner', literal(owner)] }, entry, '$$this'] } },
+  };
+  const appended = { $concatArrays: ['$waiters', [entry]] };
+  return {
+    key,
+    owner,
+    ttl,
+    before: { waiters: { $filter: { input: { $ifNull: ['$waiters', []] }, cond: { $gt: ['$$this.until', NOW] } } } },
+    grants: [
+      // A retry after a lost reply keeps its token.
+      [isHeldBy(owner), {}],
+      [{ $and: [{ $not: IS_LIVE }, isFirst] }, { ...newHolder(label), waiters: waitersExcept(owner) }],
+    ],
+    otherwise: wait ? { waiters: { $cond: [isWaiting(owner), refreshed, appended] } } : {},
+  };
+}
+
+function newHolder(label: string): Document {
+  return { label: literal(label), fence: NEXT_FENCE, acquiredAt: NOW };
+}
+
+function isWaiting(owner: string): Document {
+  return { $in: [literal(owner), { $ifNull: ['$waiters.owner', []] }] };
+}
+
+function waitersExcept(owner: string): Document {
+  return { $filter: { input: '$waiters', cond: { $ne: ['$$this.owner', literal(owner)] } } };
+}
+
+/** `$regex` would refuse a prefix that contains NUL. */
+function startsWith(prefix: string): Document {
+  return { $eq: [{ $indexOfBytes: ['$key', literal(prefix)] }, 0] };
+}
+
+function inspectionOf({
+  owner,
+  label,
+  fence,
+  acquiredAt,
+  expiresAt,
+  waiters,
+  now,
+}: LockDocument): StoreInspection | undefined {
+  if (!expiresAt || expiresAt <= now) return undefined;
+  return {
+    owner,
+    label,
+    fence: BigInt(fence),
+    age: now.getTime() - acquiredAt.getTime(),
+    remaining: expiresAt.getTime() - now.getTime(),
+    waiters: waiters.filter(({ until }) => until > now).length,
+  };
+}
+
+/**
+ * Returns the delay in ms until a waiter polls again. A key that has been held for long is unlikely to be released
+ * within the next few milliseconds, and a waiter far back in the queue is not next.
+ */
+function pollDelay(age: number, position: number): number {
+  return jitter(Math.min(Math.max(POLL_MS.min * (position + 1), age / 10), POLL_MS.max));
+}

@@ -1,0 +1,3 @@
+import { mongodbConformance } from '../support/stores/mongodb-conformance.js';
+
+await mongodbConformance('mongodb');

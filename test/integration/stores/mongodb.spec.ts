@@ -1,0 +1,267 @@
+// What the conformance suite cannot test: late requests, the order of waiters, the start-up and the sweep.
+import { randomUUID } from 'node:crypto';
+import { afterAll, describe, expect, it } from '@jest/globals';
+import { MongoClient, type Document } from 'mongodb';
+import { createLockService } from '../../../lib/index.js';
+import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
+import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
+import { failureOf } from '../../support/failure.js';
+import { MongodbBackend } from '../../support/stores/mongodb-backend.js';
+import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
+import { elapse, until } from '../../support/time.js';
+
+const cleanUps = useCleanUps();
+const started = serverStarter(cleanUps);
+const backend = await MongodbBackend.start();
+const { proxy } = backend;
+const server = backend.server ?? (await MongodbServer.start());
+const client = new MongoClient(backend.directUrl);
+const database = client.db();
+afterAll(() => client.close().then(() => Promise.all([backend.stop(), server.stop()])));
+
+async function opened<Store extends { open(): Promise<void>; close(): Promise<void> }>(store: Store): Promise<Store> {
+  cleanUps.push(() => store.close());
+  await store.open();
+  return store;
+}
+
+const locks = (options?: Partial<MongodbOptions>) => opened(mongodbStore({ url: backend.url, ...options }));
+const records = (options?: Partial<MongodbOptions>) => opened(mongodbRecords({ url: backend.url, ...options }));
+
+describe('an acquisition that arrives after its timeout', () => {
+  const IMPATIENT = { commandTimeout: '2s' } as const;
+
+  /** Makes the acquisition of `call` time out, and returns the function that lets it arrive. */
+  async function delayed(call: () => Promise<unknown>): Promise<() => Promise<void>> {
+    const held = proxy.delayNextRequest((bytes) => bytes.includes('findAndModify'));
+    await expect(call()).rejects.toMatchObject({ code: 'LOCK_STORE', unsent: false });
+    return held;
+  }
+
+  it('takes the key if nothing has cancelled it, which is what the other tests prevent', async () => {
+    const [store, late] = [await locks(IMPATIENT), request(randomUUID())];
+    const arrive = await delayed(() => store.acquire(late));
+    await arrive();
+    expect(await store.inspect(late.key)).toMatchObject({ owner: late.owner });
+  });
+
+  it('takes nothing after the clean-up, even if others have used the key meanwhile', async () => {
+    const [store, late] = [await locks(IMPATIENT), request(randomUUID())];
+    const arrive = await delayed(() => store.acquire(late));
+    await store.abandon(late.key, late.owner);
+    for (let round = 0; round < 150; round += 1) await (await take(store, late.key)).release();
+    await arrive();
+    expect(await store.inspect(late.key)).toBeUndefined();
+  });
+
+  it('does not join the queue after the clean-up', async () => {
+    const [store, late] = [await locks(IMPATIENT), request(randomUUID(), { wait: true })];
+    await take(store, late.key, { ttl: NEVER });
+    const arrive = await delayed(() => store.acquire(late));
+    await store.abandon(late.key, late.owner);
+    await arrive();
+    expect(await store.inspect(late.key)).toMatchObject({ waiters: 0 });
+  });
+
+  it.each(['released', 'detached and released'])('takes nothing after a retry was %s', async (end) => {
+    const [store, late] = [await locks(IMPATIENT), request(randomUUID())];
+    const arrive = await delayed(() => store.acquire(late));
+    const hold = await take(store, late.key, late);
+    const last = end === 'released' ? hold : await store.transfer!({ ...late, from: late.owner, owner: newOwner() });
+    expect(await last!.release()).toBe(true);
+    await arrive();
+    expect(await store.inspect(late.key)).toBeUndefined();
+  });
+
+  it('does not transfer a lock after the clean-up', async () => {
+    const [store, late] = [await locks(IMPATIENT), request(randomUUID())];
+    const hold = await take(store, late.key, { ttl: NEVER });
+    const arrive = await delayed(() => store.transfer!({ ...late, from: hold.owner }));
+    await store.abandon(late.key, late.owner);
+    await arrive();
+    expect(await hold.release()).toBe(true);
+  });
+
+  it.each([false, true])('takes no record after its release (with a retry: %s)', async (retries) => {
+    const [store, key] = [await records(IMPATIENT), randomUUID()];
+    const acquire = () => store.acquire(key, 'late', 'fingerprint', NEVER);
+    const arrive = await delayed(acquire);
+    if (retries) await acquire();
+    expect(await store.release(key, 'late')).toBe(retries);
+    await arrive();
+    expect(await store.acquire(key, 'next', 'fingerprint', NEVER)).toEqual({ state: 'acquired' });
+  });
+});
+
+it('a burst stays within maxPoolSize of url, and an acquisition whose caller has left is never sent', async () => {
+  await until(() => proxy.connections === 0);
+  const store = await locks({ url: `${backend.url}&maxPoolSize=2` });
+  const [controller, prefix] = [new AbortController(), randomUUID()];
+  const burst = Array.from({ length: 50 }, (_, index) =>
+    store.acquire(request(prefix + String(index), { signal: controller.signal })).catch((error: unknown) => error),
+  );
+  controller.abort();
+  const [first, second, ...queued] = await Promise.all(burst);
+  expect([first, second]).toMatchObject([{ acquired: true }, { acquired: true }]);
+  expect(queued).toMatchObject(Array(48).fill({ unsent: true }));
+  expect(await store.list!({ prefix, limit: 50 })).toHaveLength(2);
+  // Two more monitor the server.
+  expect(proxy.connections).toBeLessThanOrEqual(2 + 2);
+});
+
+describe('waiters', () => {
+  it('keep a released key from its last holder, from single attempts and from later waiters', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    const [first, second] = [request(key, { wait: true }), request(key, { wait: true })];
+    const hold = await take(store, key);
+    for (const waiter of [first, second, first]) await store.acquire(waiter);
+    await hold.release();
+    for (const other of [request(key, { wait: true }), request(key), second]) {
+      expect(await store.acquire(other)).toMatchObject({ acquired: false, holder: undefined });
+    }
+    for (const waiter of [first, second]) await (await take(store, key, waiter)).release();
+  });
+
+  it('that have stopped polling expire together', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    const hold = await take(store, key);
+    for (let count = 0; count < 5; count += 1) await store.acquire(request(key, { wait: true }));
+    await hold.release();
+    await elapse(2_100);
+    await take(store, key);
+  });
+
+  it('change the document about once a second, however often they poll', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    await take(store, key);
+    const waiter = request(key, { wait: true });
+    const versions = new Set<string>();
+    const start = performance.now();
+    for (let poll = 0; poll < 50; poll += 1) {
+      await store.acquire(waiter);
+      versions.add(JSON.stringify(await database.collection('distributed_lock').findOne({ key })));
+    }
+    expect(versions.size).toBeLessThanOrEqual(2 + (performance.now() - start) / 1_000);
+  });
+
+  it('of five busy applications are served in turn', async () => {
+    const key = randomUUID();
+    const holders: number[] = [];
+    const work = async (index: number): Promise<void> => {
+      const service = await createLockService({
+        store: mongodbStore({ url: backend.url }),
+        logger: false,
+        wait: '30s',
+      });
+      cleanUps.push(() => service.close());
+      const isDone = () => new Set(holders).size === 5 && holders.length >= 200;
+      while (!isDone()) await service.withLock(key, () => elapse(5).then(() => holders.push(index)));
+    };
+    await Promise.all([0, 1, 2, 3, 4].map(work));
+    const last = holders.slice(-100);
+    for (const index of [0, 1, 2, 3, 4]) expect(last.filter((holder) => holder === index).length).toBeGreaterThan(10);
+  });
+});
+
+describe('documents', () => {
+  it('keep the last token, which grows even if the clock is behind it', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    await (await take(store, key)).release();
+    await database.collection('distributed_lock').updateOne({ key }, { $set: { fence: 9_000_000_000_000_000n } });
+    expect((await take(store, key)).fence).toBe(9_000_000_000_000_001n);
+  });
+
+  it('all have a time at which they are swept, which is after the end of their lease', async () => {
+    const collection = randomUUID();
+    const [store, recordStore] = [await locks({ collection }), await records({ collection })];
+    const held = await take(store, 'held');
+    await store.renew!([{ hold: held, ttl: 100 * NEVER }]);
+    await (await take(store, 'released')).release();
+    await store.transfer!({ ...request('unknown'), from: newOwner() });
+    await store.abandon('never acquired', newOwner());
+    await recordStore.acquire('completed', 'owner', '', 1_000);
+    await recordStore.complete('completed', 'owner', 1, 100 * NEVER);
+    const documents = await database.collection(collection).find().toArray();
+    expect(documents).toHaveLength(4);
+    for (const { sweepAt, expiresAt } of documents) expect(Number(sweepAt)).toBeGreaterThan(Number(expiresAt ?? 0));
+  });
+
+  it('of locks and records can share a collection, whatever its collation', async () => {
+    const collection = randomUUID();
+    await database.createCollection(collection, { collation: { locale: 'en', strength: 1 } });
+    const [store, recordStore] = [await locks({ collection }), await records({ collection })];
+    for (const key of ['order', 'ORDER']) {
+      await take(store, key);
+      expect(await recordStore.acquire(key, newOwner(), '', NEVER)).toEqual({ state: 'acquired' });
+    }
+    expect(await store.list!({ prefix: 'order', limit: 10 })).toMatchObject([{ key: 'order' }]);
+  });
+});
+
+describe.each([
+  ['locks', locks],
+  ['records', records],
+])('the start-up of %s', (_, open) => {
+  const refusal = (message: RegExp) => ({
+    code: 'LOCK_STORE',
+    retryable: false,
+    message: expect.stringMatching(message),
+  });
+
+  async function failCommand(data: Document): Promise<void> {
+    await server.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
+  }
+
+  it('accepts an index that an administrator has changed, and leaves no document', async () => {
+    const collection = database.collection(randomUUID());
+    await collection.createIndex({ sweepAt: 1 }, { expireAfterSeconds: 3_600, name: 'theirs' });
+    await open({ collection: collection.collectionName });
+    expect(await collection.countDocuments()).toBe(0);
+  });
+
+  it('refuses a server that lacks an operator', async () => {
+    await failCommand({ failCommands: ['findAndModify'], errorCode: 168 });
+    await expect(open({ url: server.url })).rejects.toMatchObject(refusal(/needs MongoDB 5.0 .* use another store/));
+  });
+
+  it('refuses a server that reports an older version', async () => {
+    const field = '\x10maxWireVersion\0';
+    // Changes every reply, and drops none.
+    void proxy.dropNextReply((reply) => {
+      if (reply.includes(field)) reply.writeInt32LE(9, reply.indexOf(field) + field.length);
+      return false;
+    });
+    cleanUps.push(() => proxy.heal());
+    await expect(open()).rejects.toMatchObject(refusal(/is older than MongoDB 5.0/));
+  });
+
+  it('names a wrong password and a missing role, but no password', async () => {
+    const { host, url } = await started(MongodbServer.start({ args: ['--auth'] }));
+    const as = (user: string, password = 'hunter2') => `mongodb://${user}:${password}@${host}/locks?authSource=admin`;
+    for (const [user, role] of Object.entries({ root: 'root', reader: 'read', app: 'readWrite' })) {
+      const admin = new MongoClient(user === 'root' ? url : as('root'));
+      const roles = [{ role, db: user === 'root' ? 'admin' : 'locks' }];
+      await admin.db('admin').command({ createUser: user, pwd: 'hunter2', roles });
+      await admin.close();
+    }
+    const refusals = new Map([
+      [url, /requires authentication.*Check the user/],
+      [as('app', 'hunter2!'), /Authentication failed. Check the user, the password and authSource/],
+      [as('reader'), /the role readWrite on "locks"/],
+    ]);
+    for (const [refused, message] of refusals) {
+      const error = await failureOf(open({ url: refused }));
+      expect(error).toMatchObject(refusal(message));
+      expect(error.message).not.toContain('hunter2');
+    }
+    await open({ url: as('app') });
+  });
+
+  it('leaves no connection when it fails', async () => {
+    await until(() => proxy.connections === 0);
+    await database.createCollection('view', { viewOn: 'other', pipeline: [] });
+    await expect(open({ collection: 'view' })).rejects.toMatchObject(refusal(/an ordinary collection/));
+    await until(() => proxy.connections === 0);
+  });
+});

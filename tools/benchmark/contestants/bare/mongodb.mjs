@@ -1,0 +1,20 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { MongoClient } from 'mongodb';
+
+/** The least that a lock collection can do, with majority writes: one insert, one delete. It cannot wait or expire. */
+export default async function ({ mongodbUrl }) {
+  const client = await new MongoClient(mongodbUrl, { w: 'majority', retryWrites: false }).connect();
+  const locks = client.db().collection('bare_lock');
+  return {
+    async withLock(key, body) {
+      const lock = { _id: createHash('sha256').update(key).digest(), owner: randomBytes(16).toString('hex') };
+      await locks.insertOne(lock);
+      try {
+        return await body();
+      } finally {
+        await locks.deleteOne(lock);
+      }
+    },
+    close: () => client.close(),
+  };
+}
