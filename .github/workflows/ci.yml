@@ -24,7 +24,7 @@ jobs:
         with:
           node-version: 20
           cache: npm
-      # Provides MySQL 8.4 from conda-forge.
+      # Provides MySQL 8.4 and MongoDB from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       - name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
@@ -44,6 +44,8 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
+      # Provides MongoDB from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
       - name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
       # Without root, `npm test` would leave out the stores whose server is missing.

@@ -17,7 +17,8 @@ const STORES: Readonly<Record<string, Create>> = {
     if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
     return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
   },
-  mongodb: async (url, options) => (await import('../stores/mongodb/index.js')).mongodbStore({ url, ...options }),
+  mongodb: async (url, options) =>
+    (await import('../stores/mongodb/mongodb-store.js')).existingMongodbStore({ url, ...options }),
   etcd: async (url, options) => {
     const hosts = url.replace(/^etcd:/, 'http:').replace(/^etcds:/, 'https:');
     return (await import('../stores/coordination/etcd/index.js')).etcdStore({ hosts, ...options });

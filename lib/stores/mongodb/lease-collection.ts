@@ -79,6 +79,7 @@ interface Schema {
 const RETENTION_MS = 600_000;
 /** Limits the size of the document of a key that is always in use. */
 const MAX_CANCELLED = 100;
+export const MAX_RENEWALS = 250;
 
 /** The server's time, which is constant during one command. */
 export const NOW = '$$NOW';
@@ -178,21 +179,32 @@ export class LeaseCollection<T extends Document> {
     return matchedCount;
   }
 
-  /** Returns the documents of those keys that have a live lease. */
-  findKeys(keys: readonly string[]): Promise<T[]> {
-    return this.#find({ _id: { $in: keys.map((key) => this.#idOf(key)) }, $expr: IS_LIVE }, keys.length);
+  /** Renews up to {@link MAX_RENEWALS} leases with one command, and returns for each whether its owner still had it. */
+  async renew(leases: readonly LeaseRequest[]): Promise<boolean[]> {
+    const updates = leases.map(({ key, owner, ttl }) => ({ key, condition: isHeldBy(owner), fields: leaseOf(ttl) }));
+    if ((await this.updateAll(updates)) === leases.length) return leases.map(() => true);
+    // The reply has only a count. No lease is ever revived, so those that are still held have been renewed.
+    const filter = { _id: { $in: leases.map(({ key }) => this.#idOf(key)) }, $expr: IS_LIVE };
+    const held = await this.#find<LeaseDocument>(filter, leases.length, { key: 1, owner: 1 });
+    const owners = new Map(held.map(({ key, owner }) => [key, owner]));
+    return leases.map(({ key, owner }) => owners.get(key) === owner);
+  }
+
+  /** Returns the key's document if it has a live lease. */
+  async find(key: string): Promise<T | undefined> {
+    const [found] = await this.#find<T>({ _id: this.#idOf(key), $expr: IS_LIVE }, 1, this.schema.projection);
+    return found;
   }
 
   /** Returns up to `limit` documents that have a live lease and meet all `conditions`. */
-  findWhere(conditions: readonly Document[], limit: number): Promise<T[]> {
+  findAll(conditions: readonly Document[], limit: number): Promise<T[]> {
     // Implied by IS_LIVE, but lets the server skip most released keys with the TTL index.
     const isRecent = { $gt: ['$sweepAt', after(RETENTION_MS)] };
-    return this.#find({ $expr: { $and: [isRecent, IS_LIVE, ...conditions] } }, limit);
+    return this.#find({ $expr: { $and: [isRecent, IS_LIVE, ...conditions] } }, limit, this.schema.projection);
   }
 
-  #find(filter: Filter<LeaseDocument>, limit: number): Promise<T[]> {
-    const options = { projection: this.schema.projection, limit, ...this.#timeout };
-    return this.#run((collection) => collection.find<T>(filter, options).toArray());
+  #find<R extends Document>(filter: Filter<LeaseDocument>, limit: number, projection: Document): Promise<R[]> {
+    return this.#run((collection) => collection.find<R>(filter, { projection, limit, ...this.#timeout }).toArray());
   }
 
   /** Sends an acquisition, and remembers it for as long as it may still arrive. */
@@ -232,13 +244,14 @@ export class LeaseCollection<T extends Document> {
       {
         upsert: true,
         returnDocument: 'after',
-        projection: { ...this.schema.projection, revision: 1 },
+        projection: { ...this.schema.projection, revision: 1, cancelled: 1 },
         // The only form of the result that all versions of the driver have.
         includeResultMetadata: true,
         ...this.#timeout,
       },
     );
     if (value === null) throw new Error('an upsert has returned no document');
+    if (value.cancelled?.includes(revision)) throw new Error('the acquisition was overtaken by its clean-up');
     return { acquired: value.revision === revision, found: value as Document as T, start };
   }
 

@@ -1,4 +1,4 @@
-import type { Collection, Db, Document, MongoClient, MongoClientOptions } from 'mongodb';
+import type { Collection, Db, Document, MongoClient } from 'mongodb';
 import { systemClock } from '../../core/contract/index.js';
 import { detailOf, isLockError } from '../../core/errors/index.js';
 import { loadPackage, optionalPackage } from '../../core/load-package.js';
@@ -37,8 +37,17 @@ const DEFAULTS = {
   maxIdleTimeMS: 60_000,
 };
 
-/** The driver's defaults for decoding a reply. */
-const DECODING = { raw: false, fieldsAsRaw: {}, promoteValues: true, promoteLongs: true, useBigInt64: false };
+/** The options that apply whatever `url` and `options` say. */
+const OVERRIDES = {
+  // The engine retries, and has to know whether a failed request was sent.
+  retryWrites: false,
+  // That of the application can exceed our `maxPoolSize`.
+  minPoolSize: 0,
+  // With it, the driver ignores the other timeouts.
+  timeoutMS: undefined,
+  // The driver's defaults for decoding a reply.
+  ...{ raw: false, fieldsAsRaw: {}, promoteValues: true, promoteLongs: true, useBigInt64: false },
+};
 
 /** An open client, and the store's collection. */
 export interface Connection<T extends Document> {
@@ -72,8 +81,9 @@ export async function connect<T extends Document>(
     while (!signal.aborted) {
       try {
         await client.connect();
-        await createIndex(database, collection, settings);
-        return await probe(collection);
+        if (settings.createCollection) await setUpCollection(database, settings).then(() => probe(collection));
+        else await requireCollection(database, settings);
+        return;
       } catch (error) {
         if (!isFailover(error) || systemClock.now() > deadline) throw error;
         onRetry(error);
@@ -108,19 +118,16 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   const advice = 'url needs the MongoDB driver. Install mongodb, in the version that your Mongoose uses.';
   const { MongoClient } = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
   try {
-    // With `timeoutMS`, the driver ignores the other timeouts. An option that is undefined does not override the URL.
+    // An option that is undefined does not override the URL.
     return new MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
       ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !new RegExp(`[?&]${name}=`, 'i').test(url))),
       ...options,
-      ...DECODING,
-      timeoutMS: undefined,
-      // The engine retries, and has to know whether a failed request was sent.
-      retryWrites: false,
+      ...OVERRIDES,
       serverSelectionTimeoutMS: connectTimeout,
       waitQueueTimeoutMS: connectTimeout,
       connectTimeoutMS: connectTimeout,
       socketTimeoutMS: commandTimeout,
-    } as unknown as MongoClientOptions);
+    });
   } catch (error) {
     // Without a cause, whose message can quote the connection string.
     throw optionError(
@@ -130,13 +137,28 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   }
 }
 
-async function createIndex<T extends Document>(database: Db, collection: Collection<T>, settings: MongodbSettings) {
+async function requireCollection(database: Db, { callSite, address, collection }: MongodbSettings): Promise<void> {
+  const found = await database.listCollections({ name: collection }, { nameOnly: true }).toArray();
+  if (found.length > 0) return;
+  throw optionError(
+    callSite,
+    `there is no collection "${collection}" at ${address}. Check the database and collection`,
+  );
+}
+
+/** Checks the server's version, and creates the TTL index, which also creates the collection. */
+async function setUpCollection(database: Db, settings: MongodbSettings): Promise<void> {
   const { maxWireVersion, setName } = await database.command({ hello: 1 });
   if (!(maxWireVersion >= MIN_WIRE_VERSION)) throw unsupportedError('it is older than MongoDB 5.0', settings);
-  // By default, an index build waits for every member, even for one that is down.
-  const quorum = setName === undefined ? {} : { commitQuorum: 'majority' };
   try {
-    await collection.createIndex({ sweepAt: 1 }, { expireAfterSeconds: 0, ...quorum });
+    // As a command, because the signature of createIndex() differs between versions of the driver.
+    await database.command({
+      createIndexes: settings.collection,
+      indexes: [{ name: 'sweepAt_1', key: { sweepAt: 1 }, expireAfterSeconds: 0 }],
+      writeConcern: { w: 'majority', wtimeout: serverTimeoutOf(settings) },
+      // By default, an index build waits for every member, even for one that is down.
+      ...(setName === undefined ? {} : { commitQuorum: 'majority' }),
+    });
   } catch (error) {
     // An administrator has created the index with another name or delay.
     if (serverCodeOf(error) !== INDEX_OPTIONS_CONFLICT) throw error;

@@ -53,6 +53,8 @@ export interface MongodbSettings {
   readonly address: string;
   readonly database: string;
   readonly collection: string;
+  /** Whether the start-up creates and tests the collection. Otherwise it must exist, and nothing is written. */
+  readonly createCollection: boolean;
   readonly options: Readonly<Record<string, unknown>>;
   readonly commandTimeout: number;
   readonly connectTimeout: number;
@@ -108,7 +110,15 @@ export function readMongodbOptions(
     throw optionError(callSite, `url names no database. Add it, as in ${EXAMPLE_URL}, or set the option database`);
   }
   const database = settings.database ?? databaseName(url.database, 'the database in url', callSite);
-  return { ...settings, callSite, url: url.text, address: `${url.hosts}/${database}`, database, collection };
+  return {
+    ...settings,
+    callSite,
+    url: url.text,
+    address: `${url.hosts}/${database}`,
+    database,
+    collection,
+    createCollection: true,
+  };
 }
 
 /** Validates a connection string. Unlike a URL, it can list several hosts, so it is checked with each of them. */
@@ -121,6 +131,9 @@ function readUrl(value: unknown, name: string, callSite: string): Record<'text' 
   }
   const text = typeof value === 'string' ? value : checkUrl(value, name, callSite);
   const [, start = text, hosts = '', rest = ''] = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s.exec(text) ?? [];
+  // The driver would take the rest of the password for a host, and name it in its errors.
+  if (/@.*@/.test(start))
+    throw optionError(callSite, `${name} has a second '@'. In a user name and a password, write %40`);
   for (const host of hosts.split(',')) checkUrl(start + host + rest, name, callSite);
   return { text, hosts, database: unescape(/^\/([^?]*)/.exec(rest)?.[1] ?? '') };
 }

@@ -1,4 +1,6 @@
-import { duplicable, type RecordState, type RecordStore } from '../../core/contract/index.js';
+import { duplicable, systemClock, type RecordState, type RecordStore } from '../../core/contract/index.js';
+import { sleep } from '../../utils/clock.js';
+import { inChunks } from '../../utils/in-chunks.js';
 import type { LeaseRequest } from '../common/lease-hold.js';
 import { recordState } from '../common/records.js';
 import {
@@ -7,6 +9,7 @@ import {
   LeaseCollection,
   leaseOf,
   literal,
+  MAX_RENEWALS,
   NO_LEASE,
   type Acquisition,
 } from './lease-collection.js';
@@ -32,9 +35,18 @@ interface RecordDocument {
   readonly response: string;
 }
 
+interface RenewalBatch {
+  readonly leases: LeaseRequest[];
+  readonly outcomes: Promise<boolean[]>;
+}
+
+/** How long a renewal waits for others. */
+const BATCH_WINDOW_MS = 20;
+
 class MongodbRecords implements RecordStore {
   readonly name = 'mongodb';
   readonly #leases: LeaseCollection<RecordDocument>;
+  #nextBatch: RenewalBatch | undefined;
 
   constructor(settings: MongodbSettings) {
     this.#leases = new LeaseCollection(settings, {
@@ -70,12 +82,24 @@ class MongodbRecords implements RecordStore {
     return this.#leases.update({ key, condition: isHeldBy(owner), fields: NO_LEASE });
   }
 
-  extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
-    return this.#leases.update({ key, condition: isHeldBy(owner), fields: leaseOf(lockTtl) });
+  /** Sent in batches, because a command for each of thousands of calls in flight would let their leases expire. */
+  async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
+    const { leases, outcomes } = (this.#nextBatch ??= this.#startBatch());
+    const index = leases.push({ key, owner, ttl: lockTtl }) - 1;
+    return (await outcomes)[index] === true;
   }
 
   close(): Promise<void> {
     return this.#leases.close();
+  }
+
+  #startBatch(): RenewalBatch {
+    const leases: LeaseRequest[] = [];
+    const outcomes = sleep(systemClock, BATCH_WINDOW_MS).then(() => {
+      this.#nextBatch = undefined;
+      return inChunks(leases, MAX_RENEWALS, (chunk) => this.#leases.renew(chunk));
+    });
+    return { leases, outcomes };
   }
 }
 

@@ -21,13 +21,15 @@ import {
   IS_LIVE,
   isHeldBy,
   LeaseCollection,
-  leaseOf,
+  MAX_RENEWALS,
   literal,
   NO_LEASE,
   NOW,
   type Acquisition,
 } from './lease-collection.js';
 import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
+
+const DEFAULT_COLLECTION = 'distributed_lock';
 
 /**
  * Creates a store that keeps locks in MongoDB 5.0 or later, standalone or as a replica set. It needs the package
@@ -45,8 +47,14 @@ import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from '.
  * @experimental It has not been run on Atlas, and can change in any release.
  */
 export function mongodbStore(options: MongodbOptions): LockStore {
-  const settings = readMongodbOptions(options, 'mongodbStore', 'distributed_lock');
+  const settings = readMongodbOptions(options, 'mongodbStore', DEFAULT_COLLECTION);
   return duplicable(() => new MongodbStore(settings));
+}
+
+/** Creates a store for the command line, where creating a missing collection would hide a typo. */
+export function existingMongodbStore(options: MongodbOptions): LockStore {
+  const settings = readMongodbOptions(options, 'mongodbStore', DEFAULT_COLLECTION);
+  return new MongodbStore({ ...settings, createCollection: false });
 }
 
 /** The document of a key that has been granted at least once, as it is read. */
@@ -67,7 +75,6 @@ interface LockDocument {
 const PROJECTION = { key: 1, owner: 1, label: 1, fence: 1, acquiredAt: 1, expiresAt: 1, waiters: 1, now: NOW };
 
 const POLL_MS = { min: 10, max: 250 };
-const RENEWALS_PER_COMMAND = 250;
 
 /**
  * The expiry of a waiter's entry: in one to two seconds, which is how long a crashed waiter can keep a free key from
@@ -117,14 +124,9 @@ class MongodbStore implements LockStore {
   }
 
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
-    return renewLeases(requests, RENEWALS_PER_COMMAND, async (leases) => {
+    return renewLeases(requests, MAX_RENEWALS, async (leases) => {
       const start = systemClock.now();
-      const updates = leases.map(({ key, owner, ttl }) => ({ key, condition: isHeldBy(owner), fields: leaseOf(ttl) }));
-      if ((await this.#leases.updateAll(updates)) === leases.length) return { start, reply: leases.map(() => true) };
-      // The reply has only a count. No lease is ever revived, so those that are still held have been renewed.
-      const held = await this.#leases.findKeys(leases.map(({ key }) => key));
-      const owners = new Map(held.map(({ key, owner }) => [key, owner]));
-      return { start, reply: leases.map(({ key, owner }) => owners.get(key) === owner) };
+      return { start, reply: await this.#leases.renew(leases) };
     });
   }
 
@@ -154,7 +156,7 @@ class MongodbStore implements LockStore {
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
-    const [found] = await this.#leases.findKeys([key]);
+    const found = await this.#leases.find(key);
     return found && inspectionOf(found);
   }
 
@@ -162,7 +164,7 @@ class MongodbStore implements LockStore {
     // Records, which may share the collection, have no token.
     const conditions = [{ $gt: ['$fence', 0] }, startsWith(prefix)];
     if (exclude !== undefined) conditions.push({ $not: startsWith(exclude) });
-    const held = await this.#leases.findWhere(conditions, limit);
+    const held = await this.#leases.findAll(conditions, limit);
     return held.map((found) => ({ key: found.key, ...inspectionOf(found) }));
   }
 

@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { MongoClient, type Document } from 'mongodb';
+import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import { createLockService } from '../../../lib/index.js';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
@@ -94,6 +95,18 @@ describe('an acquisition that arrives after its timeout', () => {
   });
 });
 
+it('an acquisition of a record that its clean-up overtakes fails, instead of finding a released record', async () => {
+  const [store, key] = [await records({ url: server.url }), randomUUID()];
+  await store.acquire(key, 'earlier', 'fingerprint', NEVER);
+  await store.release(key, 'earlier');
+  const data = { failCommands: ['findAndModify'], blockConnection: true, blockTimeMS: 3_000 };
+  const { count } = await server.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
+  const overtaken = failureOf(store.acquire(key, 'owner', 'fingerprint', NEVER));
+  await server.command({ waitForFailPoint: 'failCommand', timesEntered: count + 1, maxTimeMS: 10_000 });
+  await store.release(key, 'owner');
+  expect((await overtaken).message).toContain('overtaken by its clean-up');
+});
+
 it('a burst stays within maxPoolSize of url, and an acquisition whose caller has left is never sent', async () => {
   await until(() => proxy.connections === 0);
   const store = await locks({ url: `${backend.url}&maxPoolSize=2` });
@@ -108,6 +121,27 @@ it('a burst stays within maxPoolSize of url, and an acquisition whose caller has
   expect(await store.list!({ prefix, limit: 50 })).toHaveLength(2);
   // Two more monitor the server.
   expect(proxy.connections).toBeLessThanOrEqual(2 + 2);
+});
+
+it('the renewals of many records take few commands, and each has its own outcome', async () => {
+  const store = await records({ url: server.url });
+  const keys = Array.from({ length: 300 }, () => randomUUID());
+  await Promise.all(keys.map((key, index) => store.acquire(key, `owner ${index % 2}`, '', NEVER)));
+  const updates = async (): Promise<number> =>
+    (await server.command({ serverStatus: 1 }))['metrics'].commands.update.total;
+  const before = await updates();
+  const outcomes = await Promise.all(keys.map((key) => store.extend(key, 'owner 0', NEVER)));
+  expect(outcomes).toEqual(keys.map((_, index) => index % 2 === 0));
+  expect((await updates()) - before).toBe(2);
+});
+
+it('the store of the command line finds held keys, and creates no collection after a typo', async () => {
+  const key = randomUUID();
+  await take(await locks(), key);
+  expect(await (await opened(await storeFromUrl(backend.url, {}))).list!({ prefix: key, limit: 5 })).toHaveLength(1);
+  const misspelt = await storeFromUrl(backend.url, { database: 'lcoks' });
+  await expect(opened(misspelt)).rejects.toThrow(/there is no collection "distributed_lock" at .*\/lcoks/);
+  expect(await client.db('lcoks').collections()).toEqual([]);
 });
 
 describe('waiters', () => {
@@ -215,7 +249,7 @@ describe.each([
 
   it('accepts an index that an administrator has changed, and leaves no document', async () => {
     const collection = database.collection(randomUUID());
-    await collection.createIndex({ sweepAt: 1 }, { expireAfterSeconds: 3_600, name: 'theirs' });
+    await collection.createIndexes([{ key: { sweepAt: 1 }, expireAfterSeconds: 3_600, name: 'theirs' }]);
     await open({ collection: collection.collectionName });
     expect(await collection.countDocuments()).toBe(0);
   });

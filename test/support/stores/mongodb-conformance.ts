@@ -33,6 +33,7 @@ export async function mongodbConformance(name: string, groups: StoreConformance[
       'checked keys': withOptions({ checkKeys: true, ignoreUndefined: true }),
       'the strict Stable API': withOptions({ serverApi: { version: '1', strict: true, deprecationErrors: true } }),
       'unacknowledged writes and secondary reads': withQuery('w=0&readPreference=secondary&readConcernLevel=snapshot'),
+      'a large pool': withQuery('minPoolSize=25'),
       'timeouts of 1 ms': withQuery('timeoutMS=1&socketTimeoutMS=1&waitQueueTimeoutMS=1&wtimeoutMS=1'),
     },
     hooks: backend.hooks(),

@@ -25,6 +25,7 @@ it.each<[object, string]>([
   [{ url: 'app:hunter2@db/shop' }, 'url must begin with'],
   [{ url: 'mongodb://app:hunter2/x@db/shop' }, 'url cannot be parsed'],
   [{ url: 'mongodb://app:hunter2@a,b:99999/shop' }, 'url has a port above'],
+  [{ url: 'mongodb://app:x@hunter2@db/shop' }, "url has a second '@'"],
   [{ url: 'mongodb://a,/shop' }, 'url has no host'],
   [{ uri: url }, 'Did you mean "url"?'],
   [{ url, database: '' }, "database is ''"],
@@ -50,7 +51,7 @@ it.each<[string, unknown]>([
 
 it.each<[MongodbOptions, string]>([
   [{ url, options: { autoIndex: false } }, 'option autoindex is not supported'],
-  [{ url: 'mongodb://app:hunter2@x@db/shop' }, 'the driver refuses url or options'],
+  [{ url: 'mongodb://app:hunter2:x@db/shop' }, 'the driver refuses url or options'],
 ])('what the driver refuses in %j is reported by open()', async (options, message) => {
   const error = await failureOf(mongodbStore(options).open());
   expect(error).toMatchObject({ code: 'LOCK_OPTIONS', message: expect.stringContaining(message) });
