@@ -80,7 +80,7 @@ const POLL_MS = { min: 10, max: 250 };
  * The expiry of a waiter's entry: in one to two seconds, which is how long a crashed waiter can keep a free key from
  * the others. It is a whole second, so that most polls leave the document unchanged and are not replicated.
  */
-const WAITER_EXPIRY = { $add: [{ $dateTrunc: { date: NOW, unit: 'second' } }, 2_000] };
+const WAITER_EXPIRY = { $add: [{ $subtract: [NOW, { $millisecond: NOW }] }, 2_000] };
 
 /** The last token plus one, or the time in microseconds, which keeps tokens growing after a document is deleted. */
 const NEXT_FENCE = { $max: [{ $add: ['$fence', 1] }, { $multiply: [{ $toLong: NOW }, 1_000] }] };

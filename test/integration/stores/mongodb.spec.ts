@@ -294,8 +294,11 @@ describe.each([
 
   it('leaves no connection when it fails', async () => {
     await until(() => proxy.connections === 0);
-    await database.createCollection('view', { viewOn: 'other', pipeline: [] });
-    await expect(open({ collection: 'view' })).rejects.toMatchObject(refusal(/an ordinary collection/));
+    const { collectionName: collection } = await database.createCollection(randomUUID(), {
+      viewOn: 'other',
+      pipeline: [],
+    });
+    await expect(open({ collection })).rejects.toMatchObject(refusal(/an ordinary collection/));
     await until(() => proxy.connections === 0);
   });
 });
