@@ -41,12 +41,16 @@ const DEFAULTS = {
 const OVERRIDES = {
   // The engine retries, and has to know whether a failed request was sent.
   retryWrites: false,
-  // That of the application can exceed our `maxPoolSize`.
+  // The application's value can exceed the store's `maxPoolSize`.
   minPoolSize: 0,
   // With it, the driver ignores the other timeouts.
   timeoutMS: undefined,
   // The driver's defaults for decoding a reply.
-  ...{ raw: false, fieldsAsRaw: {}, promoteValues: true, promoteLongs: true, useBigInt64: false },
+  raw: false,
+  fieldsAsRaw: {},
+  promoteValues: true,
+  promoteLongs: true,
+  useBigInt64: false,
 };
 
 /** An open client, and the store's collection. */
@@ -81,8 +85,12 @@ export async function connect<T extends Document>(
     while (!signal.aborted) {
       try {
         await client.connect();
-        if (settings.createCollection) await setUpCollection(database, settings).then(() => probe(collection));
-        else await requireCollection(database, settings);
+        if (settings.createCollection) {
+          await setUpCollection(database, settings);
+          await probe(collection);
+        } else {
+          await requireCollection(database, settings);
+        }
         return;
       } catch (error) {
         if (!isFailover(error) || systemClock.now() > deadline) throw error;
@@ -117,11 +125,12 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   const { callSite, url, options, commandTimeout, connectTimeout } = settings;
   const advice = 'url needs the MongoDB driver. Install mongodb, in the version that your Mongoose uses.';
   const { MongoClient } = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
+  const isSet = (name: string): boolean => options[name] !== undefined || new RegExp(`[?&]${name}=`, 'i').test(url);
   try {
-    // An option that is undefined does not override the URL.
+    // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
     return new MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
-      ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !new RegExp(`[?&]${name}=`, 'i').test(url))),
       ...options,
+      ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !isSet(name))),
       ...OVERRIDES,
       serverSelectionTimeoutMS: connectTimeout,
       waitQueueTimeoutMS: connectTimeout,

@@ -21,8 +21,8 @@ import {
   IS_LIVE,
   isHeldBy,
   LeaseCollection,
-  MAX_RENEWALS,
   literal,
+  MAX_RENEWALS,
   NO_LEASE,
   NOW,
   type Acquisition,
@@ -185,13 +185,8 @@ class MongodbStore implements LockStore {
  * Grants a free key unless another process has waited longer. With polling alone, a busy process would take the key
  * again straight after its release, and the others would starve.
  */
-function acquisitionOf({
-  key,
-  owner,
-  label,
-  ttl,
-  wait,
-}: LeaseRequest & Pick<AcquireRequest, 'label' | 'wait'>): Acquisition {
+function acquisitionOf(request: LeaseRequest & Pick<AcquireRequest, 'label' | 'wait'>): Acquisition {
+  const { key, owner, label, ttl, wait } = request;
   const isFirst = { $eq: [{ $ifNull: [{ $first: '$waiters.owner' }, literal(owner)] }, literal(owner)] };
   const entry = { owner: literal(owner), until: WAITER_EXPIRY };
   const refreshed = {
@@ -229,15 +224,8 @@ function startsWith(prefix: string): Document {
   return { $eq: [{ $indexOfBytes: ['$key', literal(prefix)] }, 0] };
 }
 
-function inspectionOf({
-  owner,
-  label,
-  fence,
-  acquiredAt,
-  expiresAt,
-  waiters,
-  now,
-}: LockDocument): StoreInspection | undefined {
+function inspectionOf(found: LockDocument): StoreInspection | undefined {
+  const { owner, label, fence, acquiredAt, expiresAt, waiters, now } = found;
   if (!expiresAt || expiresAt <= now) return undefined;
   return {
     owner,
