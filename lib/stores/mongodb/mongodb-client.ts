@@ -9,18 +9,13 @@ import type { Opening } from '../common/lifecycle.js';
 import { isFailover, serverCodeOf, startUpError, unsupportedError } from './mongodb-errors.js';
 import type { MongodbSettings } from './mongodb-options.js';
 
-const driver = optionalPackage(
-  'mongodb',
-  'MongoClient',
-  async (rethrow) => {
-    try {
-      return await import('mongodb');
-    } catch (error) {
-      return rethrow(error);
-    }
-  },
-  { version: '4', exports: 'MongoServerError' },
-);
+const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
+  try {
+    return await import('mongodb');
+  } catch (error) {
+    return rethrow(error);
+  }
+});
 
 /** The wire version of MongoDB 5.0. Unlike `buildInfo`, `hello` is also allowed by the strict Stable API. */
 const MIN_WIRE_VERSION = 13;
@@ -124,11 +119,15 @@ export function serverTimeoutOf({ commandTimeout }: MongodbSettings): number {
 async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   const { callSite, url, options, commandTimeout, connectTimeout } = settings;
   const advice = 'url needs the MongoDB driver. Install mongodb, in the version that your Mongoose uses.';
-  const { MongoClient } = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
+  const mongodb = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
+  // Version 5 has removed this export, and has added none that would identify it.
+  if ('ObjectID' in mongodb) {
+    throw optionError(callSite, 'the installed mongodb is too old. Install mongodb 5 or later, as Mongoose 7 does');
+  }
   const isSet = (name: string): boolean => options[name] !== undefined || new RegExp(`[?&]${name}=`, 'i').test(url);
   try {
     // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
-    return new MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
+    return new mongodb.MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
       ...options,
       ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !isSet(name))),
       ...OVERRIDES,
