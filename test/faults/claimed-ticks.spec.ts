@@ -14,7 +14,7 @@ const FAULTS: Record<string, (proxy: TcpProxy) => void> = {
 
 // One target for each store.
 const targets = NETWORKED_TARGETS.filter(
-  ({ name, server }) => hasServer(server) && !/node-redis|sentinel|cluster/.test(name),
+  ({ name, server }) => hasServer(server) && !/node-redis|sentinel|cluster|replica-set/.test(name),
 );
 
 describe.each(targets)('a claimed tick on $name', (target) => {

@@ -29,7 +29,7 @@ test.each<[string, (url: string) => MongodbOptions]>([
   ['url', (url) => ({ url: `${url}&w=1&journal=false&readPreference=secondary&maxStalenessSeconds=90` })],
   ['options', (url) => ({ url, options: { writeConcern: { w: 0 }, readPreference: 'secondary' } })],
 ])('a weak setting in %s confirms nothing without a majority, and reads from no secondary', async (_, weaken) => {
-  const options = { ...weaken(set.url), commandTimeout: '2s' } as const;
+  const options = weaken(set.url);
   const [store, records] = [await opened(mongodbStore(options)), await opened(mongodbRecords(options))];
   const [hold, released] = [await take(store, randomUUID(), { ttl: NEVER }), await take(store, randomUUID())];
   await records.acquire(hold.key, 'owner', '', NEVER);
