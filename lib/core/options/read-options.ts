@@ -72,12 +72,15 @@ export function requireOne(given: Given, [first, second]: readonly [string, stri
   refuseInstance(given, shape);
   const problems = [
     ...(first in given ? [describeUndefinedOption(first)] : []),
-    ...(second in given
-      ? [`${second} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`]
-      : []),
+    ...(second in given ? [describeUndefinedAddress(second)] : []),
   ];
   const problem = problems.join('. Likewise, ') || `neither ${first} nor ${second} is given`;
   throw optionError(callSite, `${problem}. Give one: ${example}`);
+}
+
+/** Describes a server address that is undefined, most likely because its environment variable is not set yet. */
+export function describeUndefinedAddress(name: string): string {
+  return `${name} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`;
 }
 
 /** Describes an option that is written, but whose object, such as a client or a pool, does not exist. */

@@ -28,8 +28,8 @@ interface LeaseDocument {
 }
 
 /**
- * The throttles keep the driver's own queue short, which neither drops the request of a caller that has left nor lets a
- * renewal pass a burst.
+ * During a burst, requests wait in these throttles instead of the driver's queue. There, a request could not be dropped
+ * when its caller leaves, and renewals would wait behind it.
  */
 interface Resources extends Connection<LeaseDocument> {
   readonly acquisitions: Throttle;
@@ -79,6 +79,7 @@ interface Schema {
 const RETENTION_MS = 600_000;
 /** Limits the size of the document of a key that is always in use. */
 const MAX_CANCELLED = 100;
+/** The number of leases that one command renews. */
 export const MAX_RENEWALS = 250;
 
 /** The server's time, which is constant during one command. */
@@ -153,15 +154,15 @@ export class LeaseCollection<T extends Document> {
    * that has timed out can arrive after its clean-up, or after a retry and its release, and would take the key again.
    */
   async cancel(key: string, owner: string): Promise<void> {
-    const caller = callerOf(key, owner);
-    const revisions = [...(this.#unanswered.get(caller) ?? [])];
+    const ownerAndKey = ownerAndKeyOf(key, owner);
+    const revisions = [...(this.#unanswered.get(ownerAndKey) ?? [])];
     if (revisions.length === 0) return;
     const cancelled = { $slice: [{ $concatArrays: [{ $ifNull: ['$cancelled', []] }, revisions] }, -MAX_CANCELLED] };
     const update = [{ $set: { cancelled, sweepAt: { $max: ['$sweepAt', after(RETENTION_MS)] } } }];
     await this.#run((collection) =>
       collection.updateOne({ _id: this.#idOf(key) }, update, { upsert: true, ...this.#timeout }),
     );
-    for (const revision of revisions) this.#forget(caller, revision);
+    for (const revision of revisions) this.#forget(ownerAndKey, revision);
   }
 
   /** Applies an update, and returns whether its condition was true. */
@@ -209,16 +210,16 @@ export class LeaseCollection<T extends Document> {
 
   /** Sends an acquisition, and remembers it for as long as it may still arrive. */
   async #send(acquisition: Acquisition): Promise<Decision<T>> {
-    const [caller, revision] = [callerOf(acquisition.key, acquisition.owner), randomUUID()];
-    this.#unanswered.set(caller, new Set(this.#unanswered.get(caller)).add(revision));
-    const forget = (): void => this.#forget(caller, revision);
+    const [ownerAndKey, revision] = [ownerAndKeyOf(acquisition.key, acquisition.owner), randomUUID()];
+    this.#unanswered.set(ownerAndKey, new Set(this.#unanswered.get(ownerAndKey)).add(revision));
+    const forget = (): void => this.#forget(ownerAndKey, revision);
     try {
       const decision = await this.#run((collection) => this.#decide(collection, acquisition, revision));
       forget();
       return decision;
     } catch (error) {
       if (isUnsent(error) || serverCodeOf((error as Error).cause) !== undefined) forget();
-      // The engine gives up its clean-up during a long outage.
+      // Normally cancel() forgets it, but during a long outage the engine stops retrying its clean-up.
       else systemClock.after(RETENTION_MS, forget);
       throw error;
     }
@@ -280,11 +281,11 @@ export class LeaseCollection<T extends Document> {
     return createHash('sha256').update(`${this.schema.kind}:${key}`).digest();
   }
 
-  #forget(caller: string, revision: string): void {
-    const revisions = this.#unanswered.get(caller);
+  #forget(ownerAndKey: string, revision: string): void {
+    const revisions = this.#unanswered.get(ownerAndKey);
     revisions?.delete(revision);
-    if (revisions?.size === 0) this.#unanswered.delete(caller);
+    if (revisions?.size === 0) this.#unanswered.delete(ownerAndKey);
   }
 }
 
-const callerOf = (key: string, owner: string): string => `${owner} ${key}`;
+const ownerAndKeyOf = (key: string, owner: string): string => `${owner} ${key}`;

@@ -38,7 +38,7 @@ const OVERRIDES = {
   retryWrites: false,
   // The application's value can exceed the store's `maxPoolSize`.
   minPoolSize: 0,
-  // With it, the driver ignores the other timeouts.
+  // If it is set, the driver ignores the other timeouts.
   timeoutMS: undefined,
   // The driver's defaults for decoding a reply.
   raw: false,
@@ -137,7 +137,7 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
       socketTimeoutMS: commandTimeout,
     });
   } catch (error) {
-    // Without a cause, whose message can quote the connection string.
+    // The driver's error is not attached as the cause, because it can quote the connection string.
     throw optionError(
       callSite,
       `the driver refuses url or options: ${detailOf(error).replace(/mongodb\S*:\/\/\S*/g, '…')}`,

@@ -8,7 +8,7 @@ const AUTHENTICATION_FAILED = 18;
 const UNAUTHORIZED = [13, 8_000];
 /** Timeouts on the server, and the errors of a member that is shutting down or is not the primary. */
 const TRANSIENT = [50, 64, 91, 189, 262, 10_107, 11_600, 11_602, 13_435, 13_436];
-/** The errors that the driver raises before it has a connection. They prove it only while writes are not retried. */
+/** Errors that occur before the driver has a connection. With `retryWrites` off, the command was then never sent. */
 const UNSENT = ['MongoServerSelectionError', 'MongoWaitQueueTimeoutError', 'MongoPoolClearedError'];
 
 /** Returns the code of an error with which the server has replied, or `undefined` if there was no reply. */

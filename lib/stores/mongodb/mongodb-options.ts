@@ -1,6 +1,6 @@
 import { unescape } from 'node:querystring';
 import {
-  CHECK_VARIABLE,
+  describeUndefinedAddress,
   hasMethod,
   isObject,
   optionError,
@@ -123,12 +123,7 @@ export function readMongodbOptions(
 
 /** Validates a connection string. Unlike a URL, it can list several hosts, so it is checked with each of them. */
 function readUrl(value: unknown, name: string, callSite: string): Record<'text' | 'hosts' | 'database', string> {
-  if (value === undefined) {
-    throw optionError(
-      callSite,
-      `${name} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`,
-    );
-  }
+  if (value === undefined) throw optionError(callSite, describeUndefinedAddress(name));
   const text = typeof value === 'string' ? value : checkUrl(value, name, callSite);
   const [, start = text, hosts = '', rest = ''] = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s.exec(text) ?? [];
   // The driver would take the rest of the password for a host, and name it in its errors.
