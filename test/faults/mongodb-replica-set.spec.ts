@@ -3,7 +3,7 @@ import { afterAll, expect, jest, test } from '@jest/globals';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../lib/stores/mongodb/index.js';
 import { FAST_ELECTIONS, MongodbReplicaSet } from '../../tools/servers/mongodb-replica-set.js';
 import type { MongodbServer } from '../../tools/servers/mongodb-server.js';
-import { useCleanUps } from '../support/clean-ups.js';
+import { storeOpener, useCleanUps } from '../support/clean-ups.js';
 import { NEVER, request, take } from '../support/stores/requests.js';
 
 jest.setTimeout(120_000);
@@ -12,11 +12,7 @@ const cleanUps = useCleanUps();
 const set = await MongodbReplicaSet.start();
 afterAll(() => set.stop());
 
-async function opened<Store extends { open(): Promise<void>; close(): Promise<void> }>(store: Store): Promise<Store> {
-  cleanUps.push(() => store.close());
-  await store.open();
-  return store;
-}
+const opened = storeOpener(cleanUps);
 
 /** Stops a secondary from fetching writes, while it still votes for the primary. */
 async function stopReplication(member: MongodbServer): Promise<void> {

@@ -123,18 +123,20 @@ async function readRedis(url: string): Promise<string[]> {
 
 type Rows = readonly Record<string, unknown>[];
 
-/** @param tables a query for the `name` of each table */
-async function readTables(query: (sql: string) => Rows | Promise<Rows>, tables: string): Promise<string[]> {
+/** Formats a row or a document. */
+function lineOf(table: string, row: Rows[number]): string {
   const show = (value: unknown): string => {
     if (value instanceof Date) return '<timestamp>';
     return Buffer.isBuffer(value) ? `0x${value.toString('hex')}` : String(value);
   };
+  return [`${table}:`, ...Object.entries(row).map(([column, value]) => `${column}=${show(value)}`)].join(' ');
+}
+
+/** @param tables a query for the `name` of each table */
+async function readTables(query: (sql: string) => Rows | Promise<Rows>, tables: string): Promise<string[]> {
   const lines: string[] = [];
   for (const { name } of await query(tables)) {
-    for (const row of await query(`SELECT * FROM ${String(name)}`)) {
-      const columns = Object.entries(row).map(([column, value]) => `${column}=${show(value)}`);
-      lines.push([`${String(name)}:`, ...columns].join(' '));
-    }
+    for (const row of await query(`SELECT * FROM ${String(name)}`)) lines.push(lineOf(String(name), row));
   }
   return masked(lines);
 }
@@ -352,16 +354,14 @@ if (hasServer('mongodb')) {
     const client = new MongoClient(url, { promoteBuffers: true });
     cleanUps.push(() => client.close());
     const collections = await client.db().collections();
-    const query = async (name: string): Promise<Rows> => {
-      if (name === 'collections') return collections.map(({ collectionName }) => ({ name: collectionName }));
-      const documents = await client.db().collection(name.replace('SELECT * FROM ', '')).find().toArray();
-      return documents.map(({ revision, waiters, ...fields }) => ({
-        ...fields,
-        revision: typeof revision,
-        ...(waiters && { waiters: JSON.stringify(waiters).replace(/"\d{4}-[^"]+Z"/, '<timestamp>') }),
-      }));
-    };
-    expect(await readTables(query, 'collections')).toEqual([
+    const lines: string[] = [];
+    for (const collection of collections) {
+      for (const { revision, waiters, ...fields } of await collection.find().toArray()) {
+        const queue = waiters && { waiters: JSON.stringify(waiters).replace(/"\d{4}-[^"]+Z"/, '<timestamp>') };
+        lines.push(lineOf(collection.collectionName, { ...fields, revision: typeof revision, ...queue }));
+      }
+    }
+    expect(masked(lines)).toEqual([
       'distributed_lock: _id=0x3a385775f833b3bc181be5707e51d9436085814568db7c8581cd49ef3d3b3cef label=web-1 fence=<µs> acquiredAt=<timestamp> key=order:7 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[{"owner":"<token>","until":<timestamp>}]',
       'distributed_lock: _id=0xd704093e8339734ac82a0a7529324ccbb569061b7289e8196b36fb0d3c5f5280 label=web-1 fence=<µs> acquiredAt=<timestamp> key=<tick>:report:946695600000 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[]',
       'idempotency_record: _id=0x6b5bdb7eb91b82e4c44e7d067ef7c095d3ffb95bce97b584359b4deffc1affdd fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null key=<operation>:["payment:*","payment:8"] owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string',

@@ -17,3 +17,12 @@ export function serverStarter(cleanUps: (() => unknown)[]) {
     return server;
   };
 }
+
+/** Returns a function that opens a store, and adds its `close()` to the clean-ups. */
+export function storeOpener(cleanUps: (() => unknown)[]) {
+  return async <Store extends { open(): Promise<void>; close(): Promise<void> }>(store: Store): Promise<Store> => {
+    cleanUps.push(() => store.close());
+    await store.open();
+    return store;
+  };
+}

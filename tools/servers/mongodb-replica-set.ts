@@ -20,10 +20,9 @@ export class MongodbReplicaSet {
     try {
       const members = set.members.map(({ host }, _id) => ({ _id, host }));
       await set.members[0]!.command({ replSetInitiate: { _id: NAME, members, settings } });
+      const primary = await set.primary();
       // Returns when all members replicate.
-      await (
-        await set.primary()
-      ).command({ create: 'ready', writeConcern: { w: 3, wtimeout: ELECTION_LIMIT_MS } }, 'set');
+      await primary.command({ create: 'ready', writeConcern: { w: 3, wtimeout: ELECTION_LIMIT_MS } }, 'set');
       return set;
     } catch (error) {
       await set.stop();

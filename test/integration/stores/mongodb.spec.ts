@@ -6,7 +6,7 @@ import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import { createLockService } from '../../../lib/index.js';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
-import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
+import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { MongodbBackend } from '../../support/stores/mongodb-backend.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
@@ -21,11 +21,7 @@ const client = new MongoClient(backend.directUrl);
 const database = client.db();
 afterAll(() => client.close().then(() => Promise.all([backend.stop(), server.stop()])));
 
-async function opened<Store extends { open(): Promise<void>; close(): Promise<void> }>(store: Store): Promise<Store> {
-  cleanUps.push(() => store.close());
-  await store.open();
-  return store;
-}
+const opened = storeOpener(cleanUps);
 
 const locks = (options?: Partial<MongodbOptions>) => opened(mongodbStore({ url: backend.url, ...options }));
 const records = (options?: Partial<MongodbOptions>) => opened(mongodbRecords({ url: backend.url, ...options }));

@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
+import type { LockMode, LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { storeOpener } from '../../support/clean-ups.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
@@ -25,11 +26,7 @@ async function cleanUp(): Promise<void> {
   for (const step of cleanUps.splice(0).reverse()) await step();
 }
 
-async function opened<S extends LockStore | RecordStore>(store: S): Promise<S> {
-  cleanUps.push(() => store.close());
-  await store.open();
-  return store;
-}
+const opened = storeOpener(cleanUps);
 
 async function connect(family: string): Promise<TestClient> {
   const user = await clientFamily(family).connect({ url: servers.url });

@@ -5,6 +5,7 @@ import { createClient } from 'redis';
 import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { storeOpener } from '../../support/clean-ups.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
@@ -33,11 +34,7 @@ afterAll(async () => {
   await server.stop();
 });
 
-async function opened<S extends LockStore | RecordStore>(store: S): Promise<S> {
-  cleanUps.push(() => store.close());
-  await store.open();
-  return store;
-}
+const opened = storeOpener(cleanUps);
 
 const STORES: [string, (url: string) => LockStore | RecordStore][] = [
   ['redisStore', (url) => redisStore({ url, ...PATIENT })],

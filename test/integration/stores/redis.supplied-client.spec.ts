@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
-import { useCleanUps } from '../../support/clean-ups.js';
+import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { createClient } from '../../support/stores/redis/node-redis.js';
 import {
   clientFamilies,
@@ -28,11 +28,7 @@ async function connect(family: ClientFamily, settings: ClientSettings): Promise<
   return user;
 }
 
-async function opened<S extends LockStore | RecordStore>(store: S): Promise<S> {
-  cleanUps.push(() => store.close());
-  await store.open();
-  return store;
-}
+const opened = storeOpener(cleanUps);
 
 const select = ({ client }: TestClient, db: number) =>
   (client as unknown as { select(db: number): unknown }).select(db);

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import * as common from '@nestjs/common';
 import * as core from '@nestjs/core';
 import { concatMap, lastValueFrom, of } from 'rxjs';
+import { decorate } from './decorate.mjs';
 
 const { Catch, Controller, Get, HttpException, Inject, Module, UseInterceptors } = common;
 
@@ -16,12 +17,6 @@ const membersOf = ({ prototype }) => Object.getOwnPropertyDescriptors(prototype)
 const before = nestClasses.map(membersOf);
 const { DistributedLock, LockModule, LockService } = await import('nestjs-distributed-lock');
 const { memoryStore } = await import('nestjs-distributed-lock/memory');
-
-/** Applies decorators as if they were written from top to bottom. */
-function decorate({ prototype }, name, ...decorators) {
-  const descriptor = Object.getOwnPropertyDescriptor(prototype, name);
-  Object.defineProperty(prototype, name, Reflect.decorate(decorators, prototype, name, descriptor));
-}
 
 class CatchAll {
   catch(error, host) {

@@ -9,12 +9,7 @@ import mongoose from 'mongoose';
 import { LockModule, LockService, OnOneInstance } from 'nestjs-distributed-lock';
 import { IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { mongodbRecords, mongodbStore } from 'nestjs-distributed-lock/mongodb';
-
-function decorate({ prototype }, name, ...decorators) {
-  const descriptor = Object.getOwnPropertyDescriptor(prototype, name);
-  for (const decorator of decorators) decorator(prototype, name, descriptor);
-  Object.defineProperty(prototype, name, descriptor);
-}
+import { decorate } from './decorate.mjs';
 
 class Reports {
   constructor(events) {
@@ -26,7 +21,7 @@ class Reports {
   }
 }
 InjectModel('Event')(Reports, undefined, 0);
-decorate(Reports, 'send', OnOneInstance('report'), Cron('* * * * * *'));
+decorate(Reports, 'send', Cron('* * * * * *'), OnOneInstance('report'));
 
 class Payments {
   constructor(events) {
@@ -41,7 +36,7 @@ class Payments {
 }
 InjectModel('Event')(Payments, undefined, 0);
 Body()(Payments.prototype, 'callback', 0);
-decorate(Payments, 'callback', Idempotent('payment:<notice.id>'), Post('callback'));
+decorate(Payments, 'callback', Post('callback'), Idempotent('payment:<notice.id>'));
 Controller()(Payments);
 
 const url = process.env.MONGODB_URI;

@@ -10,6 +10,7 @@ import { Queue } from 'bullmq';
 import { Redis } from 'ioredis';
 import { DistributedLock, LockModule } from 'nestjs-distributed-lock';
 import { redisStore } from 'nestjs-distributed-lock/redis';
+import { decorate } from './decorate.mjs';
 
 const { url, port, prefix, isLocked, reports, pausesWorker } = JSON.parse(process.argv[2]);
 const { hostname: host, port: redisPort } = new URL(url);
@@ -25,11 +26,6 @@ const say = (what, id = '') => writeSync(1, `${what} ${id}\n`);
 const served = { requests: 0, jobs: 0 };
 let isStopping = false;
 process.once('SIGTERM', () => (isStopping = true));
-
-function decorate({ prototype }, name, ...decorators) {
-  const descriptor = Object.getOwnPropertyDescriptor(prototype, name);
-  Object.defineProperty(prototype, name, Reflect.decorate(decorators, prototype, name, descriptor));
-}
 
 class Sold {
   constructor(id) {
