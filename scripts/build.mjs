@@ -1,7 +1,7 @@
 // Builds dist/esm and dist/cjs. tsc compiles lib, and Rollup bundles the result into one file for each entry point.
 // Code that several entry points use goes into shared chunks, so that each class exists once in a format.
 import { spawnSync } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { isAbsolute, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { rollup } from 'rollup';
@@ -28,12 +28,6 @@ const OUTPUT = {
   minifyInternalExports: false,
 };
 
-/** Reads each module together with its source map, so that the maps of the bundle point into lib. */
-const sourceMaps = {
-  name: 'source-maps',
-  load: (file) => ({ code: readFileSync(file, 'utf8'), map: readFileSync(`${file}.map`, 'utf8') }),
-};
-
 /**
  * Renders `import()` in CommonJS as a bare `require()`. Rollup would put it into a callback, but an application's
  * bundler tolerates a missing optional peer only if the `require()` is directly inside the `try` block. As in Node,
@@ -52,15 +46,12 @@ process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 await import('./embed-inspector-page.mjs');
 rmSync('dist', { recursive: true, force: true });
 compile();
-await bundleCode([...ENTRY_POINTS, CLI], { dir: 'dist/esm', format: 'es' });
-await bundleCode(ENTRY_POINTS, {
-  dir: 'dist/cjs',
-  format: 'cjs',
-  esModule: true,
-  plugins: [bareRequire],
-  // The sources are published once, in the maps of dist/esm. A stack trace does not need them.
-  sourcemapExcludeSources: true,
-});
+const sources = {
+  ...(await bundleCode([...ENTRY_POINTS, CLI], { dir: 'dist/esm', format: 'es' })),
+  ...(await bundleCode(ENTRY_POINTS, { dir: 'dist/cjs', format: 'cjs', esModule: true, plugins: [bareRequire] })),
+};
+// Not published. The tests use it to check what each entry point loads.
+writeFileSync('dist/sources.json', `${JSON.stringify(sources, null, 2)}\n`);
 await bundleDeclarations(['dist/esm', 'dist/cjs']);
 rmSync(MODULES, { recursive: true });
 // Written last, so that it also marks a complete build.
@@ -71,10 +62,10 @@ function compile() {
   if (spawnSync(process.execPath, args, { stdio: 'inherit' }).status !== 0) process.exit(1);
 }
 
+/** Writes the bundles of one format, and returns the files of lib in each, by the path of the bundle. */
 async function bundleCode(entries, output) {
   const bundle = await rollup({
     ...inputOf(entries, '.js'),
-    plugins: [sourceMaps],
     // An entry point loads only the modules that it uses, not all that a barrel names. A used module keeps its effects.
     treeshake: { moduleSideEffects: (id) => id === 'reflect-metadata' },
     onwarn(warning) {
@@ -82,17 +73,20 @@ async function bundleCode(entries, output) {
       if (warning.code !== 'THIS_IS_UNDEFINED') throw new Error(warning.message);
     },
   });
-  await bundle.write({
+  const { output: chunks } = await bundle.write({
     ...OUTPUT,
     ...output,
     chunkFileNames: 'chunks/[name].js',
-    manualChunks(file) {
-      const path = relative(MODULES, file).replaceAll(sep, '/');
-      return Object.keys(CHUNKS).find((name) => CHUNKS[name].test(path));
-    },
+    manualChunks: (file) => Object.keys(CHUNKS).find((name) => CHUNKS[name].test(pathInLib(file))),
     onlyExplicitManualChunks: true,
-    sourcemap: true,
   });
+  const sourcesOf = ({ moduleIds }) => moduleIds.map((file) => `lib/${pathInLib(file)}`);
+  return Object.fromEntries(chunks.map((chunk) => [`${output.dir}/${chunk.fileName}`, sourcesOf(chunk)]));
+}
+
+/** Returns the source of a compiled module, relative to lib. */
+function pathInLib(file) {
+  return relative(MODULES, file).replaceAll(sep, '/').replace(/\.js$/, '.ts');
 }
 
 async function bundleDeclarations(folders) {

@@ -21,6 +21,8 @@ const USERS_OF_PEERS = {
 };
 
 const read = (file: string) => readFileSync(file, 'utf8');
+const SOURCES = JSON.parse(read('dist/sources.json')) as Record<string, string[]>;
+const sourcesOf = (bundle: string) => SOURCES[bundle]!;
 
 describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
   const bundles = filesIn(folder, '.js');
@@ -93,11 +95,6 @@ function filesIn(folder: string, extension: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith(extension))
     .map((name) => join(folder, name));
-}
-
-function sourcesOf(bundle: string): string[] {
-  const { sources } = JSON.parse(read(`${bundle}.map`)) as { sources: string[] };
-  return sources.map((source) => join(dirname(bundle), source));
 }
 
 /** Returns `file`, and every file and package that it may load, directly or not. */

@@ -94,7 +94,6 @@ describe.each([ALL_PAIRS[0]!, ALL_PAIRS.at(-1)!])('Nest $nest on Node $node', (p
   test.each([
     ['both builds keep the names and the metadata of classes', ['class-names.mjs', EXPORTS]],
     ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
-    ['stack traces point to the sources', ['--enable-source-maps', 'source-maps.mjs']],
     ['the command line runs', ['command-line.mjs']],
     ['node:test runs an ESM spec', ['node-test.spec.mjs']],
     ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],

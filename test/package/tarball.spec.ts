@@ -20,6 +20,11 @@ test('has fewer than 400 files', () => {
   expect(sandbox.files.length).toBeLessThan(400);
 });
 
+test('has no source maps, and no reference to one', () => {
+  expect(packed(/\.map$/)).toEqual([]);
+  expect(packed(/^dist\//).filter((path) => readFileSync(path, 'utf8').includes('sourceMappingURL'))).toEqual([]);
+});
+
 // npm 11 warns about each of these, and other package managers ask for an approval.
 test('has no script that runs at installation', () => {
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: object };
