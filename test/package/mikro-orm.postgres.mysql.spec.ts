@@ -1,6 +1,6 @@
 // Runs the schema generator and the migrator of MikroORM with the settings in "SQL libraries".
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
-import { cpSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { examples } from '../support/documentation.js';
@@ -11,9 +11,10 @@ const sandbox = useSandbox();
 const [postgres, mysql] = await Promise.all([PostgresServer.start(), MysqlServer.start()]);
 afterAll(() => Promise.all([postgres.stop(), mysql.stop()]));
 
-const [skipTables, ignoreRoutines, ignoreSchema] = examples('js')
-  .filter(({ file, code }) => file === 'docs/guides/sql-libraries.md' && code.includes('schemaGenerator'))
-  .map(({ code }) => code) as [string, string, string];
+const { code: ignoreRoutines } = examples('js').find(({ code }) => code.includes('schemaGenerator'))!;
+const skipTables = ignoreRoutines.replace(/^ *ignoreRoutines.*$/m, '');
+const [setting] = /ignoreSchema: \[.*?\]/.exec(readFileSync('docs/guides/sql-libraries.md', 'utf8'))!;
+const ignoreSchema = `export default { schemaGenerator: { ${setting} } };`;
 
 // Version 7 needs Node.js 22.
 beforeAll(() => sandbox.install('.', [nodePackage(22)]));

@@ -55,6 +55,8 @@ const parts = all
   .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))
   // It imports another example. test/package/runtime.spec.ts runs it.
   .filter(({ code }) => !code.includes("'./account.service'"))
+  // test/package/sql-libraries.postgres.mysql.spec.ts compiles these with the libraries, and runs them.
+  .filter(({ file, code }) => file !== 'docs/guides/sql-libraries.md' || code.includes('SqlAdapter'))
   // Excerpts, which test/package/sample.spec.ts compares with their sources.
   .filter(({ file }) => file !== 'sample-app/README.md')
   // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.

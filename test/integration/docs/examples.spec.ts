@@ -40,7 +40,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
   'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
-  'docs/guides/sql-libraries.md': 'test/integration/libraries',
+  'docs/guides/sql-libraries.md': 'test/package/sql-libraries.postgres.mysql.spec.ts and test/integration/libraries',
   'docs/stores/mongodb.md': 'test/integration/docs/mongodb.spec.ts',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
