@@ -169,6 +169,16 @@ describe('a test with a clock', () => {
   });
 });
 
+it('an e2e test starts without the server of the application', async () => {
+  const moduleFixture = await Test.createTestingModule({ imports: [AppModule] })
+    .overrideProvider(LOCK_MODULE_OPTIONS)
+    .useValue(testLocks().options)
+    .compile();
+  const app = await moduleFixture.createNestApplication({ logger: silent }).init();
+  await request(app.getHttpServer()).post('/orders/7/pay').expect(201);
+  await app.close();
+});
+
 describe('an e2e test', () => {
   const clock = manualClock();
   const locks = testLocks({ clock });

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { examples } from '../support/documentation.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
 import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
@@ -135,6 +136,19 @@ it("passes the scaffold's unit test with that fix", async () => {
     "import { LockModule } from 'nestjs-distributed-lock';\nimport { testLocks } from 'nestjs-distributed-lock/testing';\n",
   );
   await inProject('npm', 'test', ...VITEST_FLAGS);
+});
+
+it("passes the scaffold's e2e test without REDIS_URL only with the override that the README links to", async () => {
+  const e2e = () => inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS);
+  await expect(e2e()).rejects.toThrow('REDIS_URL');
+
+  const spec = 'test/app.e2e-spec.ts';
+  const original = readFileSync(sandbox.path('shop', spec));
+  const { code } = examples('ts').find(({ code }) => code.includes('overrideProvider(LOCK_MODULE_OPTIONS)'))!;
+  const [imports, statement] = code.split('\n\n');
+  edit(spec, /const moduleFixture[^;]*;/, () => statement!, `${imports}\n`);
+  await e2e();
+  writeFileSync(sandbox.path('shop', spec), original);
 });
 
 it("passes the scaffold's e2e test, with a second test that starts another application", async () => {

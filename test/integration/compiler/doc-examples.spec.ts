@@ -11,8 +11,7 @@ const DECLARATIONS = [
 ];
 const PRELUDE = 'test/support/example-prelude.ts';
 
-const GIVEN_IN_README = `declare const dataSource: DataSource; declare const id: number;
-  declare const app: import('@nestjs/common').INestApplication;`;
+const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplication;";
 
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
 const GIVEN: Readonly<Record<string, string>> = {

@@ -40,9 +40,13 @@ afterAll(async () => {
   for (const cleanUp of cleanUps.reverse()) await cleanUp();
 });
 
-/** Returns the classes of a guide's first example that contains `text`. It gets nothing but its own imports. */
+/** Returns the first example of a guide that contains `text`. */
+const exampleOf = (guide: string, text: string) =>
+  examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
+
+/** Returns the classes of such an example. It gets nothing but its own imports. */
 async function load(guide: string, text = ''): Promise<Record<string, Type>> {
-  const example = examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
+  const example = exampleOf(guide, text);
   const code = example.code.replaceAll('redis://localhost:6379', redis.url);
   const scope = await importAll(importedNames(code));
   return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
@@ -84,20 +88,17 @@ it('idempotency.md: two instances share the records in the database of an inject
   expect(await dataSource.query('SELECT 1 FROM guides.idempotency_record')).toHaveLength(1);
 });
 
-it.each(['README.md', 'README.zh-CN.md', 'docs/guides/idempotency.md'])(
-  '%s: a payment that arrives before its order is applied when it is redelivered',
-  async (page) => {
-    for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
-    await dataSource.query('CREATE TABLE IF NOT EXISTS orders (id text, paid boolean)');
-    const example = examples('ts').find(({ file, code }) => file === page && code.includes('SET paid'))!;
-    const scope = { dataSource, lockKey, onceInTransaction, NotFoundException, id: page };
-    const deliver = runnable(example, scope) as () => Promise<unknown>;
-    await expect(deliver()).rejects.toBeInstanceOf(NotFoundException);
-    await dataSource.query('INSERT INTO orders VALUES ($1, false)', [page]);
-    await Promise.all([deliver(), deliver(), deliver()]);
-    expect(await dataSource.query('SELECT paid FROM orders WHERE id = $1', [page])).toEqual([{ paid: true }]);
-  },
-);
+it('idempotency.md: a payment that arrives before its order is applied when it is redelivered', async () => {
+  for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
+  await dataSource.query('CREATE TABLE orders (id int, paid boolean)');
+  const example = exampleOf('idempotency', 'SET paid');
+  const scope = { dataSource, lockKey, onceInTransaction, NotFoundException, id: 7 };
+  const deliver = runnable(example, scope) as () => Promise<unknown>;
+  await expect(deliver()).rejects.toBeInstanceOf(NotFoundException);
+  await dataSource.query('INSERT INTO orders VALUES (7, false)');
+  await Promise.all([deliver(), deliver(), deliver()]);
+  expect(await dataSource.query('SELECT paid FROM orders')).toEqual([{ paid: true }]);
+});
 
 it('migrating.md: the decorator and withLock() lock the same key', async () => {
   const { AppModule, OrderService } = await load('migrating');
