@@ -13,41 +13,54 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
+# Together, the jobs run the checks of .ci/run.
 jobs:
-  all:
-    name: All checks
+  check:
+    name: npm run ${{ matrix.script }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        script: [lint, demo]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 24
           cache: npm
-      # Provides MySQL 8.4 and MongoDB from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-      - name: Remove the runner's MySQL, which conflicts with MariaDB
-        run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
-      - run: .ci/run
+      - run: npm run ${{ matrix.script }}
 
-  node:
-    name: Node.js ${{ matrix.node }}
+  test:
+    name: ${{ matrix.project || 'npm test' }} on Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        node: [22, 24]
+        include:
+          - { node: 20 }
+          - { node: 22 }
+          - { node: 24 }
+          - { node: 26 }
+          # The Jest projects that `npm test` leaves out.
+          - { node: 24, project: integration }
+          - { node: 24, project: mysql8 }
+          - { node: 24, project: faults }
+          - { node: 24, project: browser }
+          - { node: 24, project: package }
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      # Provides MongoDB from conda-forge.
+      # Provides MySQL 8.4 and MongoDB from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       - name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
-      # Without root, `npm test` would leave out the stores whose server is missing.
-      - run: npm run setup:servers
-      - run: npm test
+      # Without root, `npm test` alone would leave out the stores whose server is missing.
+      - if: ${{ !matrix.project }}
+        run: npm run setup:servers && npm test -- --ci
+      - if: ${{ matrix.project }}
+        run: npm run test:all -- --selectProjects ${{ matrix.project }} --ci
