@@ -135,7 +135,7 @@ export const SQL_APPLICATIONS: Readonly<Record<string, SqlApplication>> = {
   },
   mysql2: {
     database: `
-      import { createPool, type Pool, type RowDataPacket } from 'mysql2/promise';
+      import { createPool, type Pool } from 'mysql2/promise';
       ${providing("'MYSQL'", 'createPool(url)')}`,
     given: "const pool = app.get<Pool>('MYSQL');",
   },
