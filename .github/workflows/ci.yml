@@ -13,7 +13,7 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
-# Together, the jobs run the checks of .ci/run.
+# Together, the jobs run the commands of .ci/run.
 jobs:
   check:
     name: npm run ${{ matrix.script }}

@@ -72,7 +72,7 @@ export declare class Surroundings {
   readonly em: EntityManager;
   readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>;
   readonly feed: Observable<MessageEvent>;
-  readonly stock: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
+  readonly warehouseApi: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
   readonly shop: Shop;
   readonly payments: { send(pattern: string, data: object): Observable<unknown> };
   readonly queue: { add(name: string, data: object): Promise<unknown> };

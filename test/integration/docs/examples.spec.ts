@@ -131,7 +131,7 @@ function declared(locks: LockService): Record<string, unknown> {
   }
   const self = {
     ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }) },
-    ...{ stock: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
+    ...{ warehouseApi: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
     ...{ computeTotal: done, transfer: done, book: done, payments: { send: () => of('paid') } },
   };
   return {
