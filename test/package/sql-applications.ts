@@ -1,13 +1,13 @@
 // What the sections of "SQL libraries" take for granted: an application that uses the library as its manual shows.
 
 export interface SqlApplication {
-  /** The source of `database.module.ts`, without the imports from Nest. It exports `DatabaseModule`. */
+  /** Source code that exports `DatabaseModule`. It can use Nest's `Module`, and `url` for the database. */
   readonly database: string;
   /** Statements that declare what the example of a transaction uses. `app` is the running application. */
   readonly given: string;
 }
 
-/** A module whose only provider is `value`. */
+/** Returns the source of a `DatabaseModule` that provides the expression `value` under `token`. */
 const providing = (token: string, value: string) => `
   @Module({ providers: [{ provide: ${token}, useFactory: () => ${value} }], exports: [${token}] })
   export class DatabaseModule {}`;
@@ -30,7 +30,7 @@ model Account {
 }
 `;
 
-/** By the heading of the section. TypeORM and Sequelize synchronize their schema at start-up. */
+/** The applications, by the heading of their section. TypeORM and Sequelize synchronize their schema at start-up. */
 export const SQL_APPLICATIONS: Readonly<Record<string, SqlApplication>> = {
   TypeORM: {
     database: `

@@ -1,5 +1,5 @@
 // Compiles the module and the transaction in each library's section of "SQL libraries", and runs them.
-import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { createConnection } from 'mysql2/promise';
@@ -52,9 +52,9 @@ const sections = readFileSync(PAGE, 'utf8')
   .filter(({ code }) => code[0]?.includes('class AppModule'))
   .map(({ library, code }) => ({ library, module: code[0]!, transaction: code[1]! }));
 
-/** Runs a script in the project. */
-const node = (variable: string, ...args: string[]) =>
-  run('env', [variable, sandbox.path('node_modules/node-22/bin/node'), ...args], sandbox.path());
+/** Runs Node.js 22 in the project. `assignment` sets an environment variable, as `NAME=value`. */
+const runNode = (assignment: string, ...args: string[]) =>
+  run('env', [assignment, sandbox.path('node_modules/node-22/bin/node'), ...args], sandbox.path());
 
 beforeAll(async () => {
   await sandbox.install('.', [sandbox.tarball, ...PACKAGES]);
@@ -64,7 +64,7 @@ beforeAll(async () => {
 
   writeFileSync(sandbox.path('schema.prisma'), PRISMA_SCHEMA);
   // Prisma would download its schema engine, which `generate` does not use.
-  await node('PRISMA_SCHEMA_ENGINE_BINARY=/usr/bin/true', 'node_modules/prisma/build/index.js', 'generate');
+  await runNode('PRISMA_SCHEMA_ENGINE_BINARY=/usr/bin/true', 'node_modules/prisma/build/index.js', 'generate');
 
   for (const { library, module, transaction } of sections) {
     mkdirSync(sandbox.path(library));
@@ -98,7 +98,7 @@ test('the page has a section for each library', () => {
 
 interface Database {
   readonly url: string;
-  /** A store with the tables of the section's store. */
+  /** A second store on the tables that the section's module uses. */
   readonly store: LockStore;
   readonly query: (sql: string) => Promise<unknown>;
 }
@@ -113,21 +113,19 @@ function databaseOf(module: string): Database {
   return { url, store: postgresStore({ connection: url, schema }), query: (sql) => postgres.query(sql) };
 }
 
-describe.each(sections)('$library', ({ library, module }) => {
-  test('the store sees the lock of another process, and concurrent withdrawals lose no update', async () => {
-    const { url, store, query } = databaseOf(module);
-    await query('DROP TABLE IF EXISTS account');
-    await query('CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL)');
-    await query('INSERT INTO account VALUES (1, 30)');
+test.each(sections)('$library: sees the lock of another process, and loses no update', async ({ library, module }) => {
+  const { url, store, query } = databaseOf(module);
+  await query('DROP TABLE IF EXISTS account');
+  await query('CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL)');
+  await query('INSERT INTO account VALUES (1, 30)');
 
-    const locks = await createLockService({ store, logger: false });
-    const output = await locks
-      .withLock('import', () => node(`DATABASE_URL=${url}`, 'sql-library.mjs', library))
-      .finally(() => locks.close());
+  const locks = await createLockService({ store, logger: false });
+  const output = await locks
+    .withLock('import', () => runNode(`DATABASE_URL=${url}`, 'sql-library.mjs', library))
+    .finally(() => locks.close());
 
-    const { lock, withdrawals } = JSON.parse(output) as { lock: string; withdrawals: string[] };
-    expect(lock).toBe('LockContendedError');
-    expect(withdrawals.sort()).toEqual(['ConflictException', 'ConflictException', 'done', 'done', 'done']);
-    expect(await query('SELECT balance FROM account')).toEqual([{ balance: 0 }]);
-  });
+  const { lock, withdrawals } = JSON.parse(output) as { lock: string; withdrawals: string[] };
+  expect(lock).toBe('LockContendedError');
+  expect(withdrawals.sort()).toEqual(['ConflictException', 'ConflictException', 'done', 'done', 'done']);
+  expect(await query('SELECT balance FROM account')).toEqual([{ balance: 0 }]);
 });

@@ -20,5 +20,5 @@ const outcomeOf = (call) =>
 const lock = await outcomeOf(app.get(LockService).withLock('import', { wait: 0 }, () => {}));
 const withdrawals = await Promise.all(Array.from({ length: 5 }, () => outcomeOf(withdraw(app, 1, 10))));
 await app.close();
-// The plain providers do not close their pools.
+// A pool from a factory provider stays open after app.close(), and would keep the process alive.
 process.stdout.write(JSON.stringify({ lock, withdrawals }), () => process.exit());
