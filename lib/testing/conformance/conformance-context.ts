@@ -131,6 +131,15 @@ export class ConformanceContext {
     return hold;
   }
 
+  /** Transfers the key of a hold to a new owner. Resolves to `undefined` if the store refuses. */
+  async transfer(
+    store: LockStore,
+    { key, owner: from }: StoreHold,
+    ttl = this.longTtl,
+  ): Promise<StoreHold | undefined> {
+    return store.transfer?.({ key, from, owner: ownerToken(), label: 'conformance', ttl });
+  }
+
   /** Shortens a lease and waits until it has expired. Acquiring with so short a ttl could fail on a slow machine. */
   async expire(store: LockStore, hold: StoreHold): Promise<StoreHold> {
     await store.renew?.([{ hold, ttl: this.ms(100) }]);

@@ -1,4 +1,11 @@
-import type { LockStore, StoreGuarantees } from '../../core/contract/index.js';
+import {
+  EXCLUSIVE,
+  modeOf,
+  SHARED,
+  type LockMode,
+  type LockStore,
+  type StoreGuarantees,
+} from '../../core/contract/index.js';
 import { ConformanceContext } from './conformance-context.js';
 import {
   isApplicable,
@@ -44,6 +51,12 @@ export class ConformanceSuite {
 
   get guarantees(): StoreGuarantees {
     return this.options.guarantees;
+  }
+
+  /** One mode of each kind that the store supports. */
+  get modes(): LockMode[] {
+    const { modes = ['exclusive'] } = this.options;
+    return [EXCLUSIVE, SHARED, modeOf(3)].filter(({ kind }) => modes.includes(kind));
   }
 
   get lists(): boolean {

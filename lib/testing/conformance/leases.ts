@@ -5,18 +5,6 @@ import type { ConformanceSuite } from './conformance-suite.js';
 export function leases(suite: ConformanceSuite): void {
   if (suite.guarantees.expiry !== 'lease') return;
   suite.stores('expiry', ({ test }) => {
-    test('validUntil is at most the ttl from the start of the request', async (context) => {
-      const store = await context.store();
-      for (const ttl of [context.shortTtl, context.longTtl]) {
-        const start = performance.now();
-        const { validUntil } = await context.take(store, context.key(), { ttl });
-        assert.ok(validUntil < performance.now() + ttl);
-        assert.ok(validUntil > start + ttl / 2, 'a lease should be valid for most of its ttl');
-        // The request may have been sent a moment after the clock was read here.
-        assert.ok(validUntil <= start + ttl || performance.now() - start > ttl * 0.01);
-      }
-    });
-
     test("a waiter acquires an expired key, but not before the holder's validUntil", async (context, key, a, b) => {
       const { validUntil } = await context.take(a, key, { ttl: context.ms(1_500) });
       const hold = await context.completes(context.take(b, key, { wait: true }), 'the lease to expire');
@@ -107,11 +95,13 @@ export function leases(suite: ConformanceSuite): void {
         (hold) => store.abandon(hold.key, hold.owner),
         (hold) => store.forceRelease(hold.key),
       ];
-      for (const end of ends) {
-        const hold = await context.take(store, context.key());
-        await end(hold);
-        assert.equal(await renew(store, hold, context.longTtl), 'lost');
-        assert.equal(await store.inspect(hold.key), undefined);
+      for (const mode of suite.modes) {
+        for (const end of ends) {
+          const hold = await context.take(store, context.key(), { mode });
+          await end(hold);
+          assert.equal(await renew(store, hold, context.longTtl), 'lost');
+          assert.equal(await store.inspect(hold.key), undefined);
+        }
       }
     });
 

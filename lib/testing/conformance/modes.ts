@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { EXCLUSIVE, modeOf, SHARED, type LockMode } from '../../core/contract/index.js';
+import { EXCLUSIVE, modeOf, SHARED, type LockMode, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceSuite } from './conformance-suite.js';
@@ -12,6 +12,7 @@ export function modes(suite: ConformanceSuite): void {
   if (known.includes('shared')) shared(suite);
   if (known.includes('permits')) permits(suite);
   if (known.includes('shared') && guarantees.expiry === 'lease') sharedLeases(suite);
+  if (known.length > 1 && guarantees.expiry === 'lease') independentLeases(suite);
 }
 
 function shared(suite: ConformanceSuite): void {
@@ -130,6 +131,48 @@ function sharedLeases(suite: ConformanceSuite): void {
       assert.ok(performance.now() >= kept.validUntil, 'granted while a shared hold was still valid');
       assert.equal(await kept.release(), false);
       assert.equal(await hold.release(), true);
+    });
+  });
+}
+
+function independentLeases(suite: ConformanceSuite): void {
+  const modes = suite.modes.filter(({ limit }) => limit > 1);
+  suite.stores('leases of several holders', ({ test }) => {
+    test('a short lease of a shared lock or permit does not end those of other holders', async (context, _key, a, b) => {
+      const ttl = context.ms(1_500);
+      const kept = new Map<string, StoreHold>();
+      for (const mode of modes) {
+        const long = (key = context.key()) => context.take(a, key, { mode });
+        const short = (key = context.key()) => context.take(b, key, { mode, ttl });
+        const beside: Record<string, (key: string) => Promise<unknown>> = {
+          'a later short lease': short,
+          'a shortened lease': async (key) => a.renew?.([{ hold: await long(key), ttl }]),
+          'a short lease and a release': async (key) => short(key).then(async () => (await long(key)).release()),
+        };
+        for (const [name, add] of Object.entries(beside)) {
+          const hold = await long();
+          await add(hold.key);
+          kept.set(`${mode.kind}: ${name}`, hold);
+        }
+        kept.set(`${mode.kind}: an earlier short lease`, await long((await short()).key));
+      }
+      await context.sleep(1_600);
+      for (const [name, hold] of kept) {
+        assert.equal(await context.isTaken(b, hold.key), true, `${name} has freed the key`);
+        assert.equal(await hold.release(), true, `${name} has ended the hold`);
+      }
+    });
+
+    test('an expired reader or permit holder has lost its hold, although the key is held', async (context, _key, a, b) => {
+      for (const mode of modes) {
+        const kept = await context.take(a, context.key(), { mode });
+        const late = await context.expire(b, await context.take(b, kept.key, { mode }));
+        assert.deepEqual(await b.renew?.([{ hold: late, ttl: context.longTtl }]), ['lost']);
+        assert.equal(await late.release(), false);
+        // With three permits, these need the one that has expired.
+        await Promise.all([a, b].map((store) => context.take(store, kept.key, { mode })));
+        assert.equal(await kept.release(), true);
+      }
     });
   });
 }

@@ -81,6 +81,42 @@ export function recordConformance(
       assert.equal((await a.acquire(key, 'one', 'f', HOUR)).state, 'acquired', 'a completed record expires too');
     });
 
+    test('a record that replaces an expired one keeps nothing of it', async (a, b, key) => {
+      const completed = `${key} completed`;
+      // A store may delete expired records at its first call, so both are used before these expire.
+      await a.acquire(key, 'one', 'old', HOUR);
+      await b.acquire(completed, 'one', 'old', HOUR);
+      await a.extend(key, 'one', 50);
+      await b.complete(completed, 'one', 'old result', 50);
+      await sleep(100);
+      for (const name of [key, completed]) {
+        assert.deepEqual(await b.acquire(name, 'two', 'new', HOUR), { state: 'acquired' });
+        assert.deepEqual(await a.acquire(name, 'three', 'old', HOUR), { state: 'in-flight', fingerprint: 'new' });
+        assert.equal(await a.complete(name, 'one', 'late result', HOUR), false);
+        assert.equal(await b.complete(name, 'two', 'new result', HOUR), true);
+        const replay = { state: 'completed', fingerprint: 'new', response: 'new result' };
+        assert.deepEqual(await a.acquire(name, 'three', 'old', HOUR), replay);
+      }
+    });
+
+    test('a refused call changes neither the fingerprint nor the expiry of a record', async (a, b, key) => {
+      const completed = `${key} completed`;
+      for (const name of [key, completed]) await a.acquire(name, 'one', 'f', HOUR);
+      await a.complete(completed, 'one', 1, HOUR);
+      for (const name of [key, completed]) {
+        await b.acquire(name, 'two', 'g', 1);
+        assert.equal(await b.extend(name, 'two', 1), false);
+        assert.equal(await b.complete(name, 'two', 2, 1), false);
+      }
+      await sleep(50);
+      assert.deepEqual(await b.acquire(key, 'two', 'g', HOUR), { state: 'in-flight', fingerprint: 'f' });
+      assert.deepEqual(await b.acquire(completed, 'two', 'g', HOUR), {
+        state: 'completed',
+        fingerprint: 'f',
+        response: 1,
+      });
+    });
+
     if (options.watches ?? true) {
       test('a watcher is notified of completion or release', async (a, b, key) => {
         for (const end of ['complete', 'release'] as const) {

@@ -11,12 +11,14 @@ import { modes } from './modes.js';
 import { outages } from './outages.js';
 import { ownership } from './ownership.js';
 import { transfers } from './transfers.js';
+import { validity } from './validity.js';
 import { waiting } from './waiting.js';
 
 const STORE_GROUPS = [
   declarations,
   ownership,
   leases,
+  validity,
   waiting,
   modes,
   transfers,

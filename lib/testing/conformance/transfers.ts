@@ -1,7 +1,4 @@
 import assert from 'node:assert/strict';
-import type { LockStore, StoreHold } from '../../core/contract/index.js';
-import { ownerToken } from '../../core/engine/owner-token.js';
-import type { ConformanceContext } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
 /** Tests `transfer()`, on which `detach()` and `resume()` rely. */
@@ -10,7 +7,7 @@ export function transfers(suite: ConformanceSuite): void {
   suite.stores('transfers', ({ test }) => {
     test('the new owner gets a lease, and the old owner loses the key', async (context, key, a, b) => {
       const old = await context.take(a, key);
-      const hold = await transfer(context, b, old);
+      const hold = await context.transfer(b, old);
       assert.ok(hold);
       assert.ok(hold.validUntil > performance.now() && hold.validUntil <= performance.now() + context.longTtl);
       if (old.fence !== undefined) assert.ok((hold.fence ?? 0n) > old.fence);
@@ -24,8 +21,8 @@ export function transfers(suite: ConformanceSuite): void {
 
     test('a second transfer from the same owner is refused', async (context, key, a, b) => {
       const old = await context.take(a, key);
-      const hold = await transfer(context, b, old);
-      assert.equal(await transfer(context, a, old), undefined);
+      const hold = await context.transfer(b, old);
+      assert.equal(await context.transfer(a, old), undefined);
       assert.equal(await hold?.release(), true);
     });
 
@@ -33,7 +30,7 @@ export function transfers(suite: ConformanceSuite): void {
       const stores = await context.stores(4);
       for (let round = 0; round < 8; round += 1) {
         const old = await context.take(stores[0], context.key());
-        const holds = await Promise.all(stores.map((store) => transfer(context, store, old)));
+        const holds = await Promise.all(stores.map((store) => context.transfer(store, old)));
         assert.ok(holds.filter((hold) => hold !== undefined).length <= 1);
       }
     });
@@ -41,16 +38,16 @@ export function transfers(suite: ConformanceSuite): void {
     test('a released or expired lock is not re-created', async (context, key, a, b) => {
       const released = await context.take(a, key);
       await released.release();
-      assert.equal(await transfer(context, b, released), undefined);
+      assert.equal(await context.transfer(b, released), undefined);
       const expired = await context.expire(a, await context.take(a, key));
-      assert.equal(await transfer(context, b, expired), undefined);
+      assert.equal(await context.transfer(b, expired), undefined);
       assert.equal(await context.isTaken(a, key), false);
     });
 
     test('a waiter gets the key only after the new owner has released it', async (context, key, a, b, c) => {
       const old = await context.take(a, key);
       const waiter = await context.queue(c, key);
-      const hold = await transfer(context, b, old);
+      const hold = await context.transfer(b, old);
       await context.stillWaiting(waiter);
       assert.equal(await hold?.release(), true);
       const next = await context.completes(waiter.hold(), 'the waiter to get the key');
@@ -58,17 +55,8 @@ export function transfers(suite: ConformanceSuite): void {
     });
 
     test('the new lease expires after its own ttl', async (context, key, a, b) => {
-      assert.ok(await transfer(context, b, await context.take(a, key), context.shortTtl));
+      assert.ok(await context.transfer(b, await context.take(a, key), context.shortTtl));
       await context.eventually(() => context.getsKey(a, key), 'the transferred lease to expire');
     });
   });
-}
-
-async function transfer(
-  context: ConformanceContext,
-  store: LockStore,
-  { key, owner: from }: StoreHold,
-  ttl = context.longTtl,
-): Promise<StoreHold | undefined> {
-  return store.transfer?.({ key, from, owner: ownerToken(), label: 'conformance', ttl });
 }
