@@ -20,8 +20,18 @@ class InertFinalizationRegistry {
   unregister() {}
 }
 
-/** Jest's Node environment, with cleanup of what would otherwise outlive a spec. */
+const LOG_LINES = 40;
+
+/** Jest's Node environment. It shows the servers' logs at a failure, and cleans up what would outlive a spec. */
 export default class Environment extends TestEnvironment {
+  /** The servers whose log has been shown. Later failures of a spec are usually caused by the first. */
+  #shown = new WeakSet();
+
+  /** Registered by ServerProcess. */
+  get #servers() {
+    return [...(this.global.startedServers ?? [])];
+  }
+
   async setup() {
     await super.setup();
     // Specs take a key by dropping its handle. The engine would report that whenever the garbage collector happens to
@@ -29,13 +39,24 @@ export default class Environment extends TestEnvironment {
     this.global.FinalizationRegistry = InertFinalizationRegistry;
   }
 
+  handleTestEvent({ name, test }) {
+    if (name !== 'test_fn_failure') return;
+    for (const server of this.#servers.filter((each) => !this.#shown.has(each))) {
+      this.#shown.add(server);
+      const log = server.output.trimEnd().split('\n').slice(-LOG_LINES).join('\n');
+      this.global.console.error(
+        `"${test.name}" has failed. ${server.name} ${server.state}. Its log ends with:\n${log}`,
+      );
+    }
+  }
+
   async teardown() {
     // Before Node 24, every storage that was ever used slows down each promise, and each spec loads new storages.
     for (const storage of usedStorages) storage.disable();
     usedStorages.clear();
 
-    // Registered by ServerProcess. A spec's copy of `process` never emits 'exit'.
-    const leftovers = [...(this.global.runningServers ?? [])];
+    // A spec's copy of `process` never emits 'exit'.
+    const leftovers = this.#servers.filter(({ pid }) => pid !== 0);
     await Promise.all(leftovers.map((server) => server.kill()));
     await super.teardown();
     for (const { name } of leftovers) console.warn(`Killed ${name}, which a spec left running.`);

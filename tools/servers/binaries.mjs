@@ -78,8 +78,9 @@ export function findZookeeper() {
     '/opt/zookeeper/lib',
     '/usr/share/java/zookeeper',
   ].find((candidate) => candidate && entries(candidate, /^zookeeper.*\.jar$/).length > 0);
-  // The manifest of Debian's jar lists its dependencies.
-  const classPath = folder ? join(folder, '*') : entries('/usr/share/java', /^zookeeper\.jar$/)[0];
+  // The manifest of Debian's jar lists its dependencies, but no logger, without which the server logs nothing.
+  const [debian] = entries('/usr/share/java', /^zookeeper\.jar$/);
+  const classPath = folder ? join(folder, '*') : debian && [debian, '/usr/share/java/slf4j-simple.jar'].join(delimiter);
   return java && classPath ? { java, classPath } : undefined;
 }
 

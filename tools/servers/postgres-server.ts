@@ -100,7 +100,6 @@ export class PostgresServer extends TestServer {
     this.process = new ServerProcess('postgres', ['-D', this.folder, '-p', String(this.port), ...options], {
       ...serverUser(),
       cwd: this.folder,
-      detached: true,
       pidsOf: withChildren,
     });
     await this.process.until((output) => /ready to accept (read.only )?connections/.test(output));

@@ -5,14 +5,18 @@ import { isAbsolute, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { binary } from './binaries.mjs';
 
-export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'env' | 'uid' | 'gid' | 'detached'> {
+export interface ServerProcessOptions extends Pick<SpawnOptions, 'cwd' | 'env' | 'uid' | 'gid'> {
   /** All processes of the server, of which the first was started. Default: that one alone. */
   readonly pidsOf?: (first: number) => readonly number[];
 }
 
-const runningServers = new Set<ServerProcess>();
+/** The servers that have not been killed. One that has ended by itself remains, so that its log can be shown. */
+const startedServers = new Set<ServerProcess>();
 // Read by the Jest environment.
-Object.assign(globalThis, { runningServers });
+Object.assign(globalThis, { startedServers });
+
+/** A shell script that runs its arguments, and kills their process group when its standard input ends. */
+const UNTIL_END_OF_INPUT = 'exec 3<&0; (read -r _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-';
 
 /** The process of a server. It is killed at the latest when the spec or tool that started it ends. */
 export class ServerProcess {
@@ -23,7 +27,7 @@ export class ServerProcess {
 
   static {
     // For the tools that start servers outside of Jest.
-    process.once('exit', () => runningServers.forEach((server) => server.#signal('SIGKILL')));
+    process.once('exit', () => startedServers.forEach((server) => server.#signal('SIGKILL')));
   }
 
   constructor(
@@ -31,20 +35,23 @@ export class ServerProcess {
     args: readonly string[],
     { pidsOf = (first) => [first], ...options }: ServerProcessOptions = {},
   ) {
-    const started = spawn(isAbsolute(name) ? name : binary(name), args, {
+    const program = isAbsolute(name) ? name : binary(name);
+    const started = spawn('/bin/sh', ['-c', UNTIL_END_OF_INPUT, 'sh', program, ...args], {
       ...options,
-      stdio: ['ignore', 'pipe', 'pipe'],
+      // In our process group, a paused server would receive SIGHUP and SIGCONT when the shell of a background run exits.
+      // ZooKeeper and etcd would then end. Outside it, Ctrl-C does not reach the server, but ends its input.
+      detached: true,
+      stdio: 'pipe',
     });
     this.#process = started;
     this.#pidsOf = pidsOf;
-    runningServers.add(this);
-    started.once('exit', () => runningServers.delete(this));
+    startedServers.add(this);
     for (const stream of [started.stdout, started.stderr]) {
       stream.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-20_000)));
     }
     this.#failed = new Promise<never>((_, reject) => {
-      started.once('error', (cause) => reject(new Error(`${name} cannot be run: is it installed?`, { cause })));
-      started.once('exit', (code) => reject(new Error(`${name} ended with code ${code}:\n${this.#output}`)));
+      started.once('error', (cause) => reject(new Error(`${name} cannot be run`, { cause })));
+      started.once('exit', () => reject(new Error(`${name} ${this.state}:\n${this.#output}`)));
     });
     this.#failed.catch(() => undefined);
   }
@@ -52,6 +59,12 @@ export class ServerProcess {
   /** The last of what it has said. */
   get output(): string {
     return this.#output;
+  }
+
+  /** Whether it runs or how it has ended, for messages. */
+  get state(): string {
+    const { exitCode, signalCode } = this.#process;
+    return this.#ended ? `has ended with ${signalCode ?? `code ${exitCode}`}` : `is running as process ${this.pid}`;
   }
 
   /** 0 once it has ended. */
@@ -87,7 +100,11 @@ export class ServerProcess {
 
   /** Ends it at once, as a crash would. */
   async kill(): Promise<void> {
-    if (this.#ended) return;
+    if (!this.#ended) await this.#killAll();
+    startedServers.delete(this);
+  }
+
+  async #killAll(): Promise<void> {
     const exited = once(this.#process, 'exit');
     // PostgreSQL refuses to start while an old backend has its shared memory. So it must not fork one after its
     // processes were listed, and all of them must have ended.
