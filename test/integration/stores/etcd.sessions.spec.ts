@@ -1,7 +1,9 @@
 import { type EventEmitter } from 'node:events';
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import type { IKeyValue } from 'etcd3';
 import { EtcdDialect } from '../../../lib/stores/coordination/etcd/etcd-dialect.js';
 import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-options.js';
+import type { EtcdTxn } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
 import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
@@ -25,7 +27,46 @@ import {
   ownClient,
 } from './etcd-fixture.js';
 
+/** Opens a store whose dialect the test can reach. */
+async function openWithDialect() {
+  const settings = readEtcdOptions({ hosts: backend.url, prefix });
+  const dialect = new EtcdDialect(settings);
+  const store = new QueueStore(dialect, settings);
+  ends.push(() => store.close());
+  await store.open();
+  return { store, dialect };
+}
+
 describe('when the session ends', () => {
+  it('does not grant a key whose entry was confirmed too late, and acquires it again', async () => {
+    const { store, dialect } = await openWithDialect();
+    const enter = dialect.enter.bind(dialect);
+    jest.spyOn(dialect, 'enter').mockImplementationOnce(async (session, asked) => {
+      const entered = await enter(session, asked);
+      session.end(new Error('not confirmed'));
+      return entered;
+    });
+    const hold = await take(store, key);
+    expect(hold.validUntil).toBeGreaterThan(performance.now());
+    expect(await hold.release()).toBe(true);
+  });
+
+  it('neither returns an expired hold to a retry nor confirms its release, although etcd still has the entry', async () => {
+    const store = await open();
+    const [retried, released] = [await take(store, key), await take(store, 'another key')];
+    // As after a stall, before the session's timer has fired.
+    for (const hold of [retried, released]) Object.defineProperty(hold, 'validUntil', { value: 0 });
+    expect((await take(store, key, { owner: retried.owner })).validUntil).toBeGreaterThan(performance.now());
+    expect(await released.release()).toBe(false);
+  });
+
+  it('leaves held keys to expire if the store is closed with keepHolds', async () => {
+    const [store, other] = [await open(), await open()];
+    await take(store, key, { ttl: 60_000 });
+    await store.close({ keepHolds: true });
+    expect((await other.acquire(request(key))).acquired).toBe(false);
+  });
+
   it('notifies a partitioned holder before etcd frees the key, and can reacquire it afterwards', async () => {
     const engine = new TestEngine(await open(SHORT_TIMEOUT));
     ends.push(() => engine.close());
@@ -86,6 +127,20 @@ describe('when the session ends', () => {
     const last = await granted(removed.waiting);
     expect(last.fence).toBeGreaterThan(next.fence!);
     expect(await last.release()).toBe(true);
+  });
+
+  it('does not give a waiter its old position if its entry was deleted and created again', async () => {
+    const [a, b, c] = [await open(), await open(), await open()];
+    const hold = await take(a, key);
+    const recreated = await queue(b);
+    const behind = await queue(c);
+    const [, { key: name, value, lease }] = (await entries()) as [IKeyValue, IKeyValue];
+    await admin.delete().key(name);
+    await admin.put(name).value(value).lease(lease).exec();
+    await hold.release();
+    const next = await granted(behind.waiting);
+    await next.release();
+    expect((await granted(recreated.waiting)).fence).toBeGreaterThan(next.fence!);
   });
 
   it('does not reuse an entry that the owner has in another session', async () => {
@@ -186,6 +241,37 @@ describe('when replies are lost', () => {
     expect(await hold.release()).toBe(true);
   });
 
+  it('refuses a late request to join the queue of a held key', async () => {
+    const client = new CountedEtcd(ownClient());
+    const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
+    const hold = await take(other, key);
+    await take(store, 'another key');
+    const txn = jest.spyOn(client.kv, 'txn');
+    const waiter = await queue(store);
+    const joined = txn.mock.calls.map(([sent]) => sent as EtcdTxn).findLast(({ compare }) => compare !== undefined);
+    await hold.release();
+    const next = await granted(waiter.waiting);
+    // The outcome of another request is unknown, so its clean-up must refuse every request that was sent before.
+    client.holdBack();
+    await (await take(store, 'a third key')).release();
+    await next.release();
+    expect((await client.kv.txn(joined!)).succeeded).toBe(false);
+    expect(await other.inspect(key)).toBeUndefined();
+  });
+
+  it('leaves the next holder alone if a forced release arrives late', async () => {
+    const client = new CountedEtcd(ownClient());
+    const [operator, store] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
+    const first = await take(store, key);
+    const late = client.holdBack();
+    expect(await operator.forceRelease(key)).toBe(true);
+    await first.release();
+    // Its entry has the same name.
+    const second = await take(store, key);
+    await late();
+    expect(await second.release()).toBe(true);
+  });
+
   it('notifies a holder whose entry was deleted, even if a late request has recreated it', async () => {
     const client = new CountedEtcd(ownClient());
     const [store, other] = [await open({ client, ...SHORT_TIMEOUT }), await open()];
@@ -207,11 +293,7 @@ describe('when replies are lost', () => {
   });
 
   it('removes many unconfirmed entries at once', async () => {
-    const settings = readEtcdOptions({ hosts: backend.url, prefix });
-    const dialect = new EtcdDialect(settings);
-    const store = new QueueStore(dialect, settings);
-    ends.push(() => store.close());
-    await store.open();
+    const { store, dialect } = await openWithDialect();
     const holds = await Promise.all(Array.from({ length: 100 }, (_, index) => take(store, `key:${index}`)));
     const session = await dialect.session(10_000);
     for (const record of session.states.values()) record.maybeApplied = true;

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, jest, test } from '@jest/globals';
 import { ACL, createClient, type Client } from 'node-zookeeper-client';
+import { HAND_OFF_BITS } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { type ConnectionManager } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { request, take } from '../../support/stores/requests.js';
@@ -9,6 +10,8 @@ import { connectedClient } from '../../support/stores/zookeeper-backend.js';
 import { until } from '../../support/time.js';
 import {
   backend,
+  operator,
+  cleanUps,
   SHORT,
   newRoot,
   newKey,
@@ -45,6 +48,23 @@ describe('a supplied client', () => {
     await new Promise<void>((resolve, reject) =>
       own.getChildren('/', undefined, (error) => (error ? reject(error) : resolve())),
     );
+  });
+
+  test('does not repeat a create by its own `retries`, which would leave a second entry', async () => {
+    const [root, key, way] = [newRoot(), newKey(), await proxy()];
+    const own = await connectedClient(`127.0.0.1:${way.port}`, { retries: 3, spinDelay: 10 });
+    cleanUps.push(() => own.close());
+    const store = await open({ client: own, root });
+    const asked = request(key);
+    way.dropReplies();
+    const acquiring = store.acquire(asked);
+    await until(async () => (await entries(root, key)).length === 1);
+    way.cut({ refuse: false });
+    way.heal();
+    await expect(acquiring).rejects.toMatchObject({ code: LockErrorCode.Store });
+    expect(await entries(root, key)).toHaveLength(1);
+    await store.abandon(key, asked.owner);
+    expect(await entries(root, key)).toEqual([]);
   });
 
   test('reports an expired session until it has a new one', async () => {
@@ -163,6 +183,21 @@ describe('permissions', () => {
     const colleague = await open({ root, ...secret });
     expect((await colleague.acquire(request(key))).acquired).toBe(false);
     expect(await hold.release()).toBe(true);
+  });
+
+  test('a creator ACL covers the node of a key and its entries, also under a root that is open to all', async () => {
+    const [root, key] = [newRoot(), newKey()];
+    await create(root);
+    const store = await open({ root, acl: ACL.CREATOR_ALL_ACL, auth: [{ scheme: 'digest', auth: 'app:secret' }] });
+    const hold = await take(store, key);
+    const [[entry]] = store.guardTxn({
+      keys: [key],
+      fencingToken: hold.fence! << HAND_OFF_BITS,
+      throwIfLost: () => undefined,
+    });
+    const noAuth = { code: -102 };
+    await expect(remove(entry)).rejects.toMatchObject(noAuth);
+    expect(await new Promise((resolve) => operator.getData(entry, undefined, resolve))).toMatchObject(noAuth);
   });
 
   test('a creator ACL requires an authenticated client', async () => {

@@ -2,12 +2,13 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { createClient, type Client } from 'node-zookeeper-client';
+import { leaseDeadline } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { kill } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { newOwner, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
+import { TICK_TIME, ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { until } from '../../support/time.js';
 import {
   backend,
@@ -62,6 +63,40 @@ describe('a session', () => {
     await until(() => hold.validUntil > extended);
     expect(hold.validUntil).toBeLessThanOrEqual(silentSince + SESSION);
     expect(await hold.release()).toBe(true);
+  });
+
+  test('is valid from when its handshake was sent, for the timeout that the server grants, less drift', async () => {
+    const store = made({ connectionString: backend.url, root: newRoot(), sessionTimeout: '1m', connectTimeout: '30s' });
+    const accepted = backend.proxy.accepted;
+    backend.proxy.blackHole();
+    const opened = store.open();
+    await until(() => backend.proxy.accepted > accepted);
+    const sentBefore = performance.now();
+    backend.proxy.heal();
+    await opened;
+    // By default, the server grants at most 20 ticks.
+    expect((await take(store, newKey())).validUntil).toBeLessThanOrEqual(leaseDeadline(sentBefore, 20 * TICK_TIME));
+  });
+
+  test('counts from a write only when two later writes have been confirmed, so that the leader knows of it', async () => {
+    const own = await client({ sessionTimeout: SESSION });
+    const writes: number[] = [];
+    const begin = own.transaction.bind(own);
+    own.transaction = () => {
+      const transaction = begin();
+      const commit = transaction.commit.bind(transaction);
+      transaction.commit = (done) => {
+        writes.push(performance.now());
+        commit(done);
+      };
+      return transaction;
+    };
+    const hold = await take(await open({ client: own, root: newRoot() }), newKey());
+    for (let round = 0; round < 2; round += 1) {
+      const { validUntil } = hold;
+      expect(validUntil).toBeLessThanOrEqual(leaseDeadline(writes.at(-3) ?? -Infinity, SESSION));
+      await until(() => hold.validUntil > validUntil);
+    }
   });
 
   test('continues on another server when the current one is silent', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { EXCLUSIVE } from '../../../lib/core/contract/index.js';
-import { entryValue, EtcdNames } from '../../../lib/stores/coordination/etcd/etcd-names.js';
+import { entryValue, EtcdNames, limitOf } from '../../../lib/stores/coordination/etcd/etcd-names.js';
 import { parseEntryValue } from '../../../lib/stores/coordination/queue-entry.js';
 
 const names = new EtcdNames('lock');
@@ -16,6 +16,12 @@ describe('names', () => {
       const inside = made.filter((name) => Buffer.from(name) >= start && Buffer.from(name).compare(end) < 0);
       expect(inside.filter((name) => name.startsWith(String(start)))).toEqual([made[index]]);
     }
+  });
+
+  it('have values whose holder limit no key or label can forge', () => {
+    const forged = '","limit":0}';
+    const value = entryValue({ key: forged, owner: 'me', label: forged, mode: EXCLUSIVE });
+    expect(limitOf({ value: Buffer.from(value) })).toBe(1);
   });
 
   it('have values that yield an owner and a label, or nothing if malformed', () => {

@@ -63,6 +63,17 @@ describe('the validity of a session', () => {
     expect(session.validUntil).toBeLessThan(repliedAt + 2_000 - 250);
   });
 
+  it('is what etcd has last granted, less 1% and 2 ms for clock drift', async () => {
+    const etcd = new FakeEtcd();
+    const start = performance.now();
+    const session = await sessionsOf(etcd).get(10_000);
+    expect(session.validUntil - start).toBeCloseTo(9_898);
+    etcd.ttl = 9;
+    await elapse(4_000);
+    // The keep-alive was sent after a third of the ttl.
+    expect(Math.floor(session.validUntil - start)).toBe(3_333 + 8_908);
+  });
+
   it('uses the granted ttl if it is longer than the requested one', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 5;
@@ -113,6 +124,12 @@ describe('the validity of a session', () => {
     const session = await sessionsOf(etcd).get(1_000);
     afterBlocking(1_100, () => expect(session.alive).toBe(false));
   });
+
+  it('is not restored by a reply that is read after the process was blocked past the expiry', async () => {
+    const session = await sessionsOf(new FakeEtcd()).get(10_000);
+    afterBlocking(10_000, () => session.extend(performance.now() + 3_000));
+    expect(session.ended).toBe(true);
+  });
 });
 
 describe('sessions', () => {
@@ -132,6 +149,16 @@ describe('sessions', () => {
     etcd.heldTxn = elapse(1_200);
     expect((await sessions.get(1_000)).alive).toBe(true);
     expect([etcd.granted, etcd.revoked]).toEqual([2, 1]);
+  });
+
+  it('end for their holders before anything is released in etcd', async () => {
+    const etcd = new FakeEtcd();
+    const sessions = sessionsOf(etcd);
+    const session = await sessions.get(10_000);
+    let revokedAtEnd: number | undefined;
+    session.onEnd(() => (revokedAtEnd = etcd.revoked));
+    await sessions.close(closed);
+    expect([revokedAtEnd, etcd.revoked]).toEqual([0, 1]);
   });
 
   it('end after an idle period', async () => {
@@ -184,6 +211,14 @@ describe('the entries of an owner', () => {
     }
     // The third was deleted in two attempts, and the first attempt may still arrive.
     expect(names.map((name) => name.replace(/.*[.](?=.+[.])/, ''))).toEqual(['0.0', '0.0', '0.0', '1.0', '1.0']);
+  });
+
+  it('are not reported as lost if a repeated delete finds nothing, because its first attempt may have succeeded', async () => {
+    const etcd = new FakeEtcd();
+    const { sessions, entries } = setUp(etcd);
+    await entries.enter(await sessions.get(10_000), request);
+    etcd.removalTries = 2;
+    await expect(entries.leave(request.owner)).rejects.toThrow('unknown whether the lock was still held');
   });
 
   it('free their name once, even if the owner leaves twice concurrently', async () => {
