@@ -149,13 +149,16 @@ export function waiting(suite: ConformanceSuite): void {
       }
     });
 
-    test('a forced release gives the key to the next in the queue', async (context, key, a, b, c) => {
+    test('a forced release gives the key to the next in the queue, and keeps its order', async (context, key, a, b, c) => {
       const hold = await context.take(a, key);
       const waiter = await context.queue(b, key);
+      const behind = await context.queueAll([c, a, b, c], key);
       assert.equal(await c.forceRelease(key), true);
       const next = await context.completes(waiter.hold(), 'the waiter to be granted');
       assert.equal(await hold.release(), false);
       assertHolder(await c.inspect(key), next.owner);
+      await next.release();
+      await serveInOrder(context, behind);
     });
 
     if (suite.guarantees.expiry === 'lease') {
