@@ -70,9 +70,12 @@ export class EtcdServer extends TestServer {
 
   /** Whether it has a leader and replies. */
   async isHealthy(): Promise<boolean> {
-    const ca = this.options.tls && readFileSync(this.options.tls.cert);
+    const { tls } = this.options;
+    // The server's certificate is also the client's, in case the server requires one.
+    const pem = tls && { ca: readFileSync(tls.cert), cert: readFileSync(tls.cert), key: readFileSync(tls.key) };
+    const options = { timeout: 1_000, agent: false, ...pem };
     return new Promise((resolve) => {
-      const asked = (ca ? https : http).get(`${this.url}/health`, { timeout: 1_000, ca, agent: false }, (reply) => {
+      const asked = (tls ? https : http).get(`${this.url}/health`, options, (reply) => {
         reply.resume();
         resolve(reply.statusCode === 200);
       });

@@ -1,11 +1,7 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
-import { createCertificate } from '../../support/certificate.js';
 import { failureOf } from '../../support/failure.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { request, take } from '../../support/stores/requests.js';
@@ -164,7 +160,7 @@ describe('open()', () => {
   });
 });
 
-describe('permissions and TLS', () => {
+describe('permissions', () => {
   it('authenticates, and reports a wrong password or a missing permission without revealing secrets', async () => {
     const server = await EtcdServer.start({ args: ['--bcrypt-cost', '4'] });
     ends.push(() => server.stop());
@@ -204,19 +200,5 @@ describe('permissions and TLS', () => {
       expect(error.message).toMatch(message);
       expect(`${error.stack} ${JSON.stringify(error)} ${JSON.stringify(error.cause)}`).not.toMatch(/hunter2|horse/);
     }
-  });
-
-  it('connects over TLS, and rejects an untrusted certificate', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'etcd-tls-'));
-    ends.push(() => rmSync(folder, { recursive: true }));
-    const tls = await createCertificate(folder);
-    const server = await EtcdServer.start({ tls });
-    ends.push(() => server.stop());
-    // gRPC sends the host as the TLS server name, and Node deprecates an IP address there.
-    const hosts = server.url.replace('127.0.0.1', 'localhost');
-    const store = await open({ hosts, credentials: { rootCertificate: readFileSync(tls.cert) } });
-    expect(await (await take(store, key)).release()).toBe(true);
-    const error = await failureOf(open({ hosts, connectTimeout: '500ms' }));
-    expect(error).toMatchObject({ code: 'LOCK_STORE' });
   });
 });

@@ -6,17 +6,12 @@ import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { Redis as Redis5 } from 'ioredis5';
-import { createClient } from 'redis';
-import { createClient as createClient5 } from 'redis5';
-import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
-import type { ClientSettings } from '../../../lib/stores/redis/client/redis-address.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
-import { readRedisOptions } from '../../../lib/stores/redis/store/redis-options.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { clientOfAddress, LIBRARIES } from '../../support/stores/redis/installed-clients.js';
 import { take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { locks, records, startAndUse } from './sql-features.js';
@@ -153,25 +148,9 @@ async function landingsOf(key: string): Promise<string[]> {
   return [...landings];
 }
 
-const missing = (name: string) => ({
-  failure: Object.assign(new Error(`Cannot find package '${name}'`), { code: 'ERR_MODULE_NOT_FOUND' }),
-});
-
-describe.each([
-  ['ioredis 6', { names: { Redis } }, missing('redis')],
-  ['ioredis 5', { names: { Redis: Redis5 } }, missing('redis')],
-  ['node-redis 6', missing('ioredis'), { names: { createClient } }],
-  ['node-redis 5', missing('ioredis'), { names: { createClient: createClient5 } }],
-])('if only %s is installed', (_, ioredis, redis) => {
+describe.each(LIBRARIES)('if only %s is installed', (library) => {
   async function open(address: Address) {
-    const client = await ownClient(
-      { ...(readRedisOptions(address).source as ClientSettings), connectTimeout: 10_000 },
-      {
-        ioredis: { name: 'ioredis', exports: 'Redis', load: async () => ioredis },
-        redis: { name: 'redis', exports: 'createClient', load: async () => redis },
-      },
-    );
-    const store = redisStore({ client, ...patient });
+    const store = redisStore({ client: await clientOfAddress(library, address), ...patient });
     cleanUps.push(() => store.close());
     await store.open();
     return store;
@@ -192,7 +171,7 @@ describe.each([
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2');
   });
 
-  if (!('failure' in ioredis)) return;
+  if (library.startsWith('ioredis')) return;
 
   it('an idle TLS connection sends PING, because it gets no TCP keep-alive', async () => {
     await open({ url: `rediss://${secureServer}`, options: { tls: { ca } } });

@@ -1,13 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
@@ -271,22 +267,6 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const error = await failureOf(storeOf(user).open());
     expect(error).toMatchObject({ code: 'LOCK_STORE' });
     expect(error.message).toContain('READONLY');
-  });
-
-  it('works over TLS', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'redis-tls-'));
-    cleanUps.push(() => rmSync(folder, { recursive: true }));
-    const tls = await createCertificate(folder);
-    const secure = await RedisServer.start({ tls });
-    cleanUps.push(() => secure.stop());
-    const user = await connect(family, { url: secure.url, ca: readFileSync(tls.cert, 'utf8') });
-    const store = storeOf(user);
-    await store.open();
-    const hold = await take(store, 'a', { ttl: NEVER });
-    const waiting = store.acquire(request('a', { wait: true }));
-    await until(async () => (await store.inspect('a'))?.waiters === 1);
-    expect(await hold.release()).toBe(true);
-    expect((await waiting).acquired).toBe(true);
   });
 });
 

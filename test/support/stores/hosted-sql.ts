@@ -55,7 +55,8 @@ export async function migratedHooks(
   };
 }
 
-async function certificate() {
+/** Creates a certificate in a new folder, with a key that PostgreSQL accepts. */
+export async function serverCertificate() {
   const folder = serverFolder('sql-tls-');
   const { key, cert } = await createCertificate(folder);
   const { uid, gid } = serverUser();
@@ -75,7 +76,7 @@ function withLogin(base: string, role: string, parameters: Record<string, string
 
 /** The role `migrator` is no superuser. As on Supabase, all that it creates is granted to `anon` by default. */
 export async function hostedPostgres(): Promise<HostedServer<PostgresBackend>> {
-  const { folder, key, cert } = await certificate();
+  const { folder, key, cert } = await serverCertificate();
   const rules = join(folder, 'pg_hba.conf');
   writeFileSync(rules, 'host all postgres 127.0.0.1/32 trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n');
   const server = await PostgresServer.start({
@@ -115,7 +116,7 @@ export async function hostedPostgres(): Promise<HostedServer<PostgresBackend>> {
 
 /** The database is `shop`, because every user has all privileges in one named `test`. */
 export async function hostedMysql(): Promise<HostedServer<MysqlBackend>> {
-  const { folder, key, cert } = await certificate();
+  const { folder, key, cert } = await serverCertificate();
   const server = await MysqlServer.start({ args: [`--ssl-cert=${cert}`, `--ssl-key=${key}`] });
   const target = new URL('/shop', server.url);
   const backend = new MysqlBackend(await TcpProxy.start(server.port, '127.0.0.1'), server, target);

@@ -11,8 +11,6 @@ export interface ClientSettings {
   readonly keyPrefix?: string;
   readonly username?: string;
   readonly password?: string;
-  /** The certificate authority, for TLS. */
-  readonly ca?: string;
   /** Further options of the library. */
   readonly options?: object;
 }
@@ -53,7 +51,7 @@ export function clientFamily(name: string): ClientFamily {
 }
 
 async function ioredis(Redis: typeof Ioredis6 | typeof Ioredis5, settings: ClientSettings): Promise<TestClient> {
-  const { url, db, keyPrefix, username, password, ca, options } = settings;
+  const { url, db, keyPrefix, username, password, options } = settings;
   const client = new (Redis as typeof Ioredis6)(url, {
     lazyConnect: true,
     disconnectTimeout: 100,
@@ -62,7 +60,6 @@ async function ioredis(Redis: typeof Ioredis6 | typeof Ioredis5, settings: Clien
     ...(keyPrefix === undefined ? {} : { keyPrefix }),
     ...(username === undefined ? {} : { username }),
     ...(password === undefined ? {} : { password }),
-    ...(ca === undefined ? {} : { tls: { ca } }),
   });
   client.on('error', () => undefined);
   await client.connect().catch(() => undefined);
@@ -77,11 +74,11 @@ async function nodeRedis(
   createClient: typeof createClient6 | typeof createClient5,
   settings: ClientSettings,
 ): Promise<TestClient> {
-  const { url, db, keyPrefix, username, password, ca, options } = settings;
+  const { url, db, keyPrefix, username, password, options } = settings;
   const { hostname, port } = new URL(url);
   const { socket, ...others } = (options ?? {}) as { readonly socket?: object };
   const client = (createClient as typeof createClient6)({
-    socket: { host: hostname, port: Number(port), ...(ca === undefined ? {} : { tls: true, ca }), ...socket } as object,
+    socket: { host: hostname, port: Number(port), ...socket } as object,
     ...(db === undefined ? {} : { database: db }),
     ...(keyPrefix === undefined ? {} : { keyPrefix }),
     ...(username === undefined ? {} : { username }),
