@@ -2,6 +2,7 @@
  * Everything that the package knows about SQL libraries: one function for each. The libraries are not dependencies, so
  * their objects are recognized and typed by shape.
  */
+import { isIP } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { LockOptionsError } from '../core/errors/index.js';
@@ -496,7 +497,8 @@ function knexConnections(
     if (afterCreate) await promisify(afterCreate)(opened);
   };
   return {
-    settings: dialect === 'postgresql' || driverName === 'mysql2' ? copyOf(connection) : forMysql2(connection),
+    settings:
+      dialect === 'postgresql' || driverName === 'mysql2' ? copyOf(connection) : forMysql2(connection, driverName),
     onConnect: schemas.length > 0 || afterCreate ? onConnect : undefined,
   };
 }
@@ -506,9 +508,15 @@ const OTHER_SQLITE: UnusableReason =
   ' on an SQLite driver that the store does not use. Pass filename, with a file of its own';
 
 /** Keeps the settings that another MySQL driver has in common with mysql2, which warns about unknown ones. */
-function forMysql2(settings: Settings): Settings {
+function forMysql2(settings: Settings, driver: string): Settings {
   const common = pick(settings, ['host', 'port', 'socketPath', 'user', 'password', 'database', 'ssl', 'stream']);
-  return common['ssl'] === true ? { ...common, ssl: {} } : common;
+  const ssl = common['ssl'] === true ? {} : common['ssl'];
+  if (!isObject(ssl)) return common;
+  // mariadb checks the host name by default, and mysql2 only on request. mysql2 would check an IP address as
+  // `localhost`, and ignores the options that replace the check.
+  const verifyIdentity =
+    driver === 'mariadb' && !isIP(String(common['host'])) && !ssl['servername'] && !ssl['checkServerIdentity'];
+  return { ...common, ssl: { verifyIdentity, ...copyOf(ssl) } };
 }
 
 /** Copies connection settings, including a password that pg or Knex has made non-enumerable. */
@@ -738,7 +746,7 @@ function sequelizeConnections(instance: Sequelize, instead: string): Connections
     if (searchPath) await (opened as Pg).query({ text: `SET search_path TO ${searchPath}` });
   };
   return {
-    settings: dialect === 'mariadb' ? forMysql2(settings) : settings,
+    settings: dialect === 'mariadb' ? forMysql2(settings, dialect) : settings,
     onConnect: searchPath || instance.hasHook('afterConnect') ? onConnect : undefined,
   };
 }
