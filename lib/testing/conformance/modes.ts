@@ -76,6 +76,20 @@ function shared(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
+    test('a late release returns false, and leaves a successor in the other mode alone', async (context, key, a, b) => {
+      for (const [mode, next] of [
+        [SHARED, EXCLUSIVE],
+        [EXCLUSIVE, SHARED],
+      ] as const) {
+        const former = await context.take(a, key, { mode });
+        await b.forceRelease(key);
+        const successor = await context.take(b, key, { mode: next });
+        assert.equal(await former.release(), false);
+        assert.equal(await context.isTaken(a, key), true);
+        assert.equal(await successor.release(), true);
+      }
+    });
+
     if (suite.guarantees.fencing !== 'none') {
       test('every grant has a larger fencing token than all earlier ones', async (context, key, a, b) => {
         let last = 0n;
