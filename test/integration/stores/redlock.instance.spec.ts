@@ -139,6 +139,13 @@ describe.each<[string, RedlockClass]>([
 });
 
 describe('redlockStore({ redlock })', () => {
+  it('does not take half of an even number of nodes for a majority', async () => {
+    const clients = connect(2);
+    const { locks } = await start({ redlock: new Redlock5(clients) });
+    await clients[0]!.set('half', 'another owner', 'PX', TTL);
+    expect(await locks.tryAcquire('half', { wait: 0 })).toBeNull();
+  });
+
   it('shares locks with an instance on a Sentinel client', async () => {
     const set = await RedisSentinel.start();
     cleanUps.push(() => set.stop());

@@ -129,6 +129,20 @@ it('fails to open without a majority, and opens on a later attempt', async () =>
   await take(store, 'a');
 });
 
+it('reports a transfer, a release and an inspection without a quorum as an outage, not as a lost lock', async () => {
+  const backend = await fixture.backend(3);
+  const store = await fixture.open({ urls: backend.urls });
+  const hold = await take(store, 'k', { ttl: NEVER });
+  await each(backend.nodes.slice(1), ({ proxy }) => proxy.cut());
+  const outcomes = await Promise.allSettled([
+    store.transfer!({ key: 'k', from: hold.owner, owner: newOwner(), label: '', ttl: NEVER }),
+    hold.release(),
+    store.inspect('k'),
+    store.forceRelease('k'),
+  ]);
+  expect(outcomes).toMatchObject(outcomes.map(() => ({ reason: { message: expect.stringContaining('no quorum') } })));
+});
+
 describe('unconfirmed votes', () => {
   it('are withdrawn when a paused node resumes, before they expire', async () => {
     const backend = await fixture.backend(3);
@@ -260,6 +274,18 @@ describe('the validity of a lock', () => {
     const { error } = await asked;
     expect(error).toMatchObject({ code: 'LOCK_STORE' });
     await each(backend.nodes, ({ server }) => server.resume());
+  });
+
+  it('has expired when the process was blocked for the ttl, although all nodes have voted', async () => {
+    const backend = await fixture.backend(3);
+    const store = await fixture.open({ urls: backend.directUrls });
+    await untilAllVote(
+      store,
+      backend.nodes.map((node) => fixture.peek(node)),
+    );
+    const asked = store.acquire(request('blocked', { ttl: 300 }));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    await expect(asked).rejects.toMatchObject({ code: 'LOCK_STORE' });
   });
 
   it('continues when a renewal gets too few replies', async () => {

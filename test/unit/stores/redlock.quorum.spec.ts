@@ -19,6 +19,14 @@ function quorumOf<T>(...votes: (T | NodeFailure)[]): QuorumCall<T> {
   return quorum;
 }
 
+it.each([1, 2, 3, 4, 5, 6])('of %i nodes, only more than half are a majority', (size) => {
+  for (let votes = 0; votes <= size; votes += 1) {
+    const replies = Array.from({ length: size }, (_, node) => node < votes);
+    expect(quorumOf(...replies).majorityMatches(Boolean)).toBe(votes > size / 2);
+    expect(quorumOf(...replies.map((reply) => reply || failed())).hasQuorum).toBe(votes > size / 2);
+  }
+});
+
 describe('a vote request without a majority', () => {
   it.each<[string, VoteReply[], boolean, boolean]>([
     ['another owner has a majority', [refused('b'), refused('b'), granted], false, false],
