@@ -154,6 +154,16 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(again!.fence).toBe(fence);
   });
 
+  it('does not send a timed-out request again after a reconnect', async () => {
+    const proxy = await startProxy(await startServer());
+    const { store } = await openWith(family, proxy.port);
+    void proxy.delayNextRequest((sent) => sent.includes('{lock::a}'));
+    await expect(take(store, 'a', { ttl: NEVER })).rejects.toMatchObject({ code: 'LOCK_STORE' });
+    proxy.cut({ refuse: false });
+    await until(async () => !(await outcomeOf(store.inspect('b'))).error);
+    expect(await store.inspect('a')).toBeUndefined();
+  });
+
   it('does not time out merely because the event loop was blocked', async () => {
     const server = await startServer();
     const { store } = await openWith(family, server.port);

@@ -1,11 +1,14 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
-import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import { EXCLUSIVE, modeOf, SHARED, type LockStore, type StoreHold } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
+import { NO_CHANNEL } from '../../../lib/stores/redis/store/script-includes.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
+
+const MODES = [EXCLUSIVE, SHARED, modeOf(2)];
 
 const server = await sharedRedis();
 let redis: Redis;
@@ -123,6 +126,26 @@ describe('fencing tokens', () => {
     expect(first.fence).toBe(future + 1n);
     expect((await take(store, `${key}-2`)).fence).toBe(future + 2n);
     expect((await store.inspect(key))?.age).toBe(0);
+  });
+
+  it('keep increasing through batches, transfers, hand-offs and all modes while the server clock is behind', async () => {
+    fresh();
+    const store = await open();
+    const future = BigInt(Date.now() + 3_600_000) * 1_000n;
+    await redis.set(`{${prefix}}::fence`, String(future));
+    const holds = [await take(store, key)];
+    // The first of several concurrent calls is sent alone, and the others share a batch.
+    for (const calls of [3, 10]) {
+      holds.push(...(await Promise.all(Array.from({ length: calls }, () => take(store, newOwner())))));
+    }
+    for (const mode of MODES) holds.push(await take(store, newOwner(), { mode }));
+    holds.push((await store.transfer!({ key, from: holds[0]!.owner, owner: newOwner(), label: '', ttl: NEVER }))!);
+    const waiter = await queue(store);
+    await holds.at(-1)!.release();
+    await waiter.done;
+    holds.push(waiter.settled.hold!, await take(store, newOwner()));
+    const tokens = [0, ...holds.map(({ fence }) => Number(fence! - future))];
+    expect(tokens).toEqual([...new Set(tokens)].sort((a, b) => a - b));
   });
 
   it('do not fall back to 1 when the counter is lost', async () => {
@@ -326,10 +349,10 @@ describe('the hand-off', () => {
     expect(waiter.settled.hold).toBeDefined();
   });
 
-  it('never releases a confirmed lock, however late the wake-up arrives', async () => {
+  it.each(MODES)('never releases a confirmed $kind lock, however late the wake-up arrives', async (mode) => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
-    const hold = await take(a, key);
+    const hold = await take(a, key, { mode });
     const channels = (await redis.pubsub('CHANNELS', `${prefix}:wake:*`)) as string[];
     const declines = jest.spyOn(RedisLocks.prototype, 'decline').mock.results;
     for (const channel of channels) await redis.publish(channel, `${hold.owner}:{${prefix}::${key}}`);
@@ -375,12 +398,12 @@ describe('the hand-off', () => {
 });
 
 describe('one acquisition', () => {
-  it('recovers a grant whose reply was lost, with the same token and a full lease', async () => {
+  it.each(MODES)('recovers a grant whose reply was lost, with the same token and a full lease: $kind', async (mode) => {
     fresh();
     const store = await open();
     const owner = newOwner();
-    const first = await take(store, key, { owner, ttl: 10_000 });
-    const again = await take(store, key, { owner, ttl: 20_000 });
+    const first = await take(store, key, { owner, mode, ttl: 10_000 });
+    const again = await take(store, key, { owner, mode, ttl: 20_000 });
     expect(again.fence).toBe(first.fence);
     expect(await redis.pttl(`{${prefix}::${key}}`)).toBeGreaterThan(10_000);
   });
@@ -424,6 +447,32 @@ describe('ownership', () => {
     expect(await redis.pttl(`{${prefix}::${key}-229}`)).toBeGreaterThan(50_000);
     expect(holds[229]!.validUntil).toBeGreaterThan(performance.now() + 50_000);
     await redis.del(...holds.map((_, index) => `{${prefix}::${key}-${index}}`));
+  });
+
+  it('keeps a shared key for its longest lease when other holders renew, leave or are woken', async () => {
+    fresh();
+    const store = await open({ reservationTtl: 30_000 });
+    const mode = modeOf(3);
+    const remaining = () => redis.pttl(`{${prefix}::${key}}`);
+    await take(store, key, { mode, ttl: NEVER });
+    const short = await take(store, key, { mode, ttl: 30_000 });
+    const leaving = await take(store, key, { mode, ttl: 30_000 });
+    expect(await store.renew!([{ hold: short, ttl: 30_000 }])).toEqual(['renewed']);
+    expect(await remaining()).toBeGreaterThan(30_000);
+    // A waiter that polls, and so leaves its reservation unconfirmed.
+    await redis.rpush(`{${prefix}::${key}}:queue`, `${newOwner()}:${NO_CHANNEL}:${Date.now() + NEVER}:3:0`);
+    await leaving.release();
+    expect(await remaining()).toBeGreaterThan(30_000);
+  });
+
+  it('does not renew a shared lock whose key was evicted and then granted to a writer', async () => {
+    fresh();
+    const store = await open();
+    const reader = await take(store, key, { mode: SHARED });
+    await redis.del(`{${prefix}::${key}}`);
+    const writer = await take(store, key);
+    expect(await store.renew!([{ hold: reader, ttl: 10_000 }])).toEqual(['lost']);
+    expect(await writer.release()).toBe(true);
   });
 
   it('treats a foreign value in the lock key as another holder', async () => {

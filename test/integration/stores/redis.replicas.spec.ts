@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { EXCLUSIVE, modeOf, SHARED } from '../../../lib/core/contract/index.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
-import { take } from '../../support/stores/requests.js';
+import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
@@ -69,6 +70,29 @@ describe('a master with a replica', () => {
     ]);
     expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);
     expect(await warningsOf({ url, waitReplicas: { count: 1, timeout: '2s' } })).toEqual([]);
+  });
+
+  test('waits for the replica after every kind of grant and renewal', async () => {
+    const store = redisStore({ url: master.url, waitReplicas: { count: 1, timeout: '2500ms' }, commandTimeout: '10s' });
+    await store.open();
+    const modes = [EXCLUSIVE, SHARED, modeOf(2)];
+    const takeEach = (wait = false) => modes.map((mode) => take(store, newOwner(), { mode, wait, ttl: NEVER }));
+    try {
+      const [held, lost] = [await Promise.all(takeEach()), await Promise.all(takeEach())];
+      await Promise.all(lost.map((hold) => hold.release()));
+      const { key, owner: from } = await take(store, newOwner(), { ttl: NEVER });
+      await replica.pause();
+      // A lost lease must not exempt the others of its request.
+      const renewals = store.renew!([...held, ...lost].map((hold) => ({ hold, ttl: NEVER })));
+      const transfer = store.transfer!({ key, from, owner: newOwner(), label: '', ttl: NEVER });
+      const grants = await Promise.allSettled([...takeEach(), ...takeEach(true), transfer]);
+      const unconfirmed = { reason: { message: expect.stringContaining('0 of 1 replicas confirmed') } };
+      expect(grants).toMatchObject(grants.map(() => unconfirmed));
+      expect((await renewals).slice(0, held.length)).toEqual(held.map(() => 'unknown'));
+    } finally {
+      replica.resume();
+      await store.close();
+    }
   });
 
   describe.each(clientFamilies.map((family) => [family.name, family] as const))('%s', (_, family) => {

@@ -195,6 +195,19 @@ describe('a damaged key', () => {
   });
 });
 
+it('issues no token from the clock alone if the counter may not be read', async () => {
+  await admin.send('ACL', 'SETUSER', 'app', 'reset', 'on', '>secret', '~*', '&*', '+@all');
+  const store = await opened(redisStore({ url: server.url.replace('//', '//app:secret@'), ...PATIENT }));
+  await admin.send('ACL', 'SETUSER', 'app', '-get', '(+get ~{lock::*)');
+  await expect(take(store, 'key')).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: false });
+});
+
+it('gives a record the full lease when its owner retries', async () => {
+  const records = await opened(redisRecords({ url: server.url, ...PATIENT }));
+  for (const ttl of [30_000, NEVER]) await records.acquire('key', 'owner', '', ttl);
+  expect(await admin.send('PTTL', 'idempotency:record:key')).toBeGreaterThan(30_000);
+});
+
 describe('an unsupported server', () => {
   async function listen(onConnection: (socket: Socket) => void): Promise<string> {
     const listener = createServer((socket) => {

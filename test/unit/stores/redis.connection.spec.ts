@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { getEventListeners } from 'node:events';
+import { EXCLUSIVE, SHARED } from '../../../lib/core/contract/index.js';
 import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis/client/redis-driver.js';
 import { script } from '../../../lib/stores/redis/client/redis-script.js';
@@ -226,6 +227,13 @@ describe('replica confirmation', () => {
     expect(driver.sent).toEqual(['CLIENT', 'evalsha', 'WAIT', 'CLIENT']);
   });
 
+  it('does not postpone the start of a lease', async () => {
+    const driver = new FakeDriver();
+    driver.respond = (call) => later(20, () => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2'));
+    const asked = performance.now();
+    expect(await connectionOf(driver).run(echoScript, ['key'], [], confirms)).toMatchObject({ start: asked });
+  });
+
   it('is skipped if the script changed nothing', async () => {
     const driver = new FakeDriver();
     await connectionOf(driver).run(echoScript, ['key'], [], () => false);
@@ -309,22 +317,58 @@ describe('a client that resends failed commands', () => {
   });
 });
 
-it('a key is released again if a timed-out attempt may have reacquired it', async () => {
-  const driver = new FakeDriver();
-  driver.ordered = false;
-  const connection = new RedisConnection(driver, 20, lockBatch);
-  const locks = new RedisLocks(connection, new RedisKeys('lock', driver), () => '');
-  const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true };
-  let resend!: () => void;
-  driver.respond = (name) =>
-    new Promise((resolve) => (name === 'PING' ? resolve('PONG') : (resend = () => resolve([1, '1']))));
-  await expect(locks.acquire(call)).rejects.toThrow('did not reply');
-  driver.respond = () => Promise.resolve(1);
-  await expect(locks.release('k', call.owner)).resolves.toBe(true);
-  const sent = driver.sent.length;
-  resend();
-  await until(() => driver.sent.length > sent);
-  expect(driver.sent.slice(sent)).toEqual(['evalsha']);
+describe.each([EXCLUSIVE, SHARED])('a timed-out $kind attempt that the client may still send', (mode) => {
+  async function setUp() {
+    const driver = new FakeDriver();
+    driver.ordered = false;
+    const locks = new RedisLocks(new RedisConnection(driver, 20, lockBatch), new RedisKeys('lock', driver), () => '');
+    const call = { key: 'k', owner: newOwner(), label: '', ttl: 10_000, wait: true, mode };
+    let resend!: () => void;
+    driver.respond = (name) =>
+      new Promise((resolve) => (name === 'PING' ? resolve('PONG') : (resend = () => resolve([1, '1']))));
+    await expect(locks.acquire(call)).rejects.toThrow('did not reply');
+    driver.respond = () => Promise.resolve(1);
+    return { driver, locks, owner: call.owner, resend };
+  }
+
+  it('is followed by another release', async () => {
+    const { driver, locks, owner, resend } = await setUp();
+    await expect((mode === SHARED ? locks.shared : locks).release('k', owner)).resolves.toBe(true);
+    const sent = driver.sent.length;
+    resend();
+    await until(() => driver.sent.length > sent);
+    expect(driver.sent.slice(sent)).toEqual(['evalsha']);
+  });
+
+  it('keeps its clean-up from succeeding', async () => {
+    const { locks, owner, resend } = await setUp();
+    await expect(locks.abandon('k', owner)).rejects.toThrow('an earlier request may still be executed');
+    resend();
+    await expect(locks.abandon('k', owner)).resolves.toBeUndefined();
+  });
+});
+
+describe('a batch', () => {
+  /** The first call is sent alone, and the other two are batched. */
+  function releaseThree(driver: FakeDriver) {
+    const locks = new RedisLocks(new RedisConnection(driver, 20, lockBatch), new RedisKeys('lock', driver), () => '');
+    return { locks, released: Promise.allSettled(['a', 'b', 'c'].map((key) => locks.release(key, newOwner()))) };
+  }
+
+  it('is not overtaken by a later call that cannot join it', async () => {
+    const driver = new FakeDriver();
+    const { locks, released } = releaseThree(driver);
+    await Promise.allSettled([released, locks.leave('b', newOwner())]);
+    // Only the batch script is sent by its source.
+    expect(driver.sent).toEqual(['evalsha', 'eval', 'evalsha']);
+  });
+
+  it.each([[[1]], [[1, 1, 1]]])('fails for every caller if its reply has another length: %j', async (replies) => {
+    const driver = new FakeDriver();
+    driver.respond = async (call) => (call === 'eval' ? replies : 1);
+    const unexpected = { reason: { message: expect.stringContaining('unexpected reply') } };
+    expect(await releaseThree(driver).released).toMatchObject([{ value: true }, unexpected, unexpected]);
+  });
 });
 
 it.each<[string, FakeDriver['respond']]>([

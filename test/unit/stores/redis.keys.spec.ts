@@ -14,10 +14,17 @@ describe('in a cluster', () => {
   });
 
   it('uses at most one counter per slot, with the same name in every process', () => {
-    const names = (each: RedisKeys) => Array.from({ length: 17_000 }, (_, index) => each.fence(`key ${index}`));
-    const found = names(keys);
+    const all = Array.from({ length: 17_000 }, (_, index) => `key ${index}`);
+    const found = all.map((key) => keys.fence(key));
     expect(new Set(found).size).toBeLessThanOrEqual(16_384);
-    expect(names(new RedisKeys('lock', { clustered: true })).join()).toBe(found.join());
+    // Another process meets the keys in another order.
+    const other = new RedisKeys('lock', { clustered: true });
+    expect(
+      all
+        .toReversed()
+        .map((key) => other.fence(key))
+        .join(),
+    ).toBe(found.toReversed().join());
   });
 
   it('never names a counter like a lock', () => {
