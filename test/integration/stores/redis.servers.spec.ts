@@ -14,6 +14,7 @@ import { until } from '../../support/time.js';
 
 const PERMITS: LockMode = { kind: 'permits', limit: 2 };
 const MODES: readonly LockMode[] = [{ kind: 'exclusive', limit: 1 }, PERMITS, { kind: 'shared', limit: Infinity }];
+const DAY = 86_400_000;
 const PATIENT = { commandTimeout: '20s', connectTimeout: '20s' } as const;
 const PATIENT_NODES = { nodeTimeout: '20s', connectTimeout: '20s' } as const;
 
@@ -202,10 +203,16 @@ it('issues no token from the clock alone if the counter may not be read', async 
   await expect(take(store, 'key')).rejects.toMatchObject({ code: 'LOCK_STORE', retryable: false });
 });
 
-it('gives a record the full lease when its owner retries', async () => {
+it('keeps a record for the whole of the latest ttl, after a retry, an extension and its completion', async () => {
   const records = await opened(redisRecords({ url: server.url, ...PATIENT }));
-  for (const ttl of [30_000, NEVER]) await records.acquire('key', 'owner', '', ttl);
-  expect(await admin.send('PTTL', 'idempotency:record:key')).toBeGreaterThan(30_000);
+  const remainingDays = async () => Math.round(Number(await admin.send('PTTL', 'idempotency:record:key')) / DAY);
+  await records.acquire('key', 'owner', '', DAY);
+  await records.acquire('key', 'owner', '', 2 * DAY);
+  expect(await remainingDays()).toBe(2);
+  await records.extend('key', 'owner', 3 * DAY);
+  expect(await remainingDays()).toBe(3);
+  await records.complete('key', 'owner', 'result', 40 * DAY);
+  expect(await remainingDays()).toBe(40);
 });
 
 describe('an unsupported server', () => {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { getEventListeners } from 'node:events';
+import { inspect } from 'node:util';
 import { EXCLUSIVE, SHARED } from '../../../lib/core/contract/index.js';
 import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import type { ConnectionListener, RedisDriver, RedisNode } from '../../../lib/stores/redis/client/redis-driver.js';
@@ -8,6 +9,7 @@ import { RedisKeys } from '../../../lib/stores/redis/store/redis-keys.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { ReplicaConfirmations } from '../../../lib/stores/redis/store/redis-replicas.js';
 import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
+import { failureOf } from '../../support/failure.js';
 import { newOwner } from '../../support/stores/requests.js';
 import { elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
@@ -138,6 +140,17 @@ describe('a connection that is down', () => {
       cause: { message: 'connect ECONNREFUSED' },
       retryable: true,
     });
+  });
+
+  it('reports a failed login without the password, which the error of ioredis carries', async () => {
+    const driver = new FakeDriver();
+    const connection = new RedisConnection(driver, 30, lockBatch);
+    driver.status = 'reconnecting';
+    const refusal = Object.assign(new Error('WRONGPASS invalid'), { command: { name: 'auth', args: ['hunter2'] } });
+    driver.listeners.forEach((listener) => listener.failed(refusal));
+    const shown = inspect(await failureOf(connection.run(echoScript, [], [])), { depth: 20, showHidden: true });
+    expect(shown).toContain('WRONGPASS');
+    expect(shown).not.toContain('hunter2');
   });
 
   it('reports a reason that is older than the request, but not one of an earlier outage', async () => {
