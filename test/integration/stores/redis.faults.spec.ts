@@ -160,8 +160,9 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     void proxy.delayNextRequest((sent) => sent.includes('{lock::a}'));
     await expect(take(store, 'a', { ttl: NEVER })).rejects.toMatchObject({ code: 'LOCK_STORE' });
     proxy.cut({ refuse: false });
-    await until(async () => !(await outcomeOf(store.inspect('b'))).error);
-    expect(await store.inspect('a')).toBeUndefined();
+    let holder: unknown;
+    await until(async () => !(await outcomeOf(store.inspect('a').then((found) => (holder = found)))).error);
+    expect(holder).toBeUndefined();
   });
 
   it('does not time out merely because the event loop was blocked', async () => {

@@ -132,6 +132,8 @@ it('fails to open without a majority, and opens on a later attempt', async () =>
 it('reports a transfer, a release and an inspection without a quorum as an outage, not as a lost lock', async () => {
   const backend = await fixture.backend(3);
   const store = await fixture.open({ urls: backend.urls });
+  const peeks = backend.nodes.map((node) => fixture.peek(node));
+  await untilAllVote(store, peeks);
   const hold = await take(store, 'k', { ttl: NEVER });
   await each(backend.nodes.slice(1), ({ proxy }) => proxy.cut());
   const outcomes = await Promise.allSettled([

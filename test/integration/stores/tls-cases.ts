@@ -60,7 +60,8 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
   const observers = new AsyncLocalStorage<(options: ConnectionOptions, socket: TLSSocket) => void>();
   const { connect } = tls;
   const spy = jest.spyOn(tls, 'connect').mockImplementation((...args) => {
-    const socket = connect(...args);
+    // A test can end, and close its store, in the middle of a handshake.
+    const socket = connect(...args).on('error', () => undefined);
     observers.getStore()?.(args[0] as ConnectionOptions, socket);
     return socket;
   });
