@@ -44,6 +44,15 @@ describe('createLockService()', () => {
     await other.close();
   });
 
+  it('leaves the locks of another service in a store that both use', async () => {
+    const options = { store: memoryStore(), logger: false } as const;
+    const [locks, other] = [await createLockService(options), await createLockService(options)];
+    const lock = await other.acquire('key');
+    await locks.close();
+    expect(await lock.release()).toBe(true);
+    await other.close();
+  });
+
   it('writes to the given logger', async () => {
     const logger = { log: jest.fn(), warn: jest.fn(), error: jest.fn() };
     await (await createLockService({ store: memoryStore(), logger })).close();

@@ -38,6 +38,12 @@ export class VirtualFleet {
     return new Promise((resolve) => this.clock.after(ms, resolve));
   }
 
+  /** Moves the time on without firing a timer, as code that blocks the event loop does. */
+  block(ms: number): void {
+    const now = this.clock.now.bind(this.clock);
+    this.clock.now = () => now() + ms;
+  }
+
   /** Records how and when a call settles, so that a test can advance the clock without awaiting it. */
   track<T>(call: Promise<T>): Outcome<T> {
     const outcome: Outcome<T> = {};

@@ -1,10 +1,11 @@
-import { expect, it } from '@jest/globals';
-import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
+import { expect, it, jest } from '@jest/globals';
+import type { LockStore, StoreGuarantees } from '../../../lib/core/contract/index.js';
 import { Backend } from '../../../lib/core/engine/backend.js';
 import { Cleaner } from '../../../lib/core/engine/cleaner.js';
 import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
+import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
 /** Counts the requests in 20 s to a store that always fails, for an owner with a ttl of 1 s. */
 async function tries(expiry: StoreGuarantees['expiry']): Promise<{ early: number; late: number }> {
@@ -31,6 +32,18 @@ it('stops retrying once the lease has expired', async () => {
 
 it('keeps retrying on a session store, where nothing expires while the session lives', async () => {
   expect((await tries('session')).late).toBeGreaterThan(3);
+});
+
+it('releases a grant whose reply was lost, although none of its retries was sent', async () => {
+  const fleet = new VirtualFleet();
+  const acquire = jest
+    .fn<LockStore['acquire']>()
+    .mockImplementationOnce((request) => fleet.store.acquire(request).then(() => Promise.reject(new Error('timeout'))))
+    .mockRejectedValue(Object.assign(new Error('not connected'), { unsent: true }));
+  const call = fleet.track(fleet.start(fleet.wrapStore({ acquire })).acquire('k', { wait: 500 }));
+  await fleet.clock.advance(500);
+  expect(call.error).toMatchObject({ cause: { unsent: true } });
+  expect(await fleet.store.inspect('k')).toBeUndefined();
 });
 
 /** A cleaner with 1,000 tasks, for a store that takes 100 ms for each. */

@@ -156,6 +156,11 @@ describe('a lost lock', () => {
     });
   });
 
+  it("is an error with onLost: 'throw' even if only the release reveals the loss", async () => {
+    const call = locks.withLock('k', { onLost: 'throw' }, () => store.forceRelease('k'));
+    await expect(call).rejects.toMatchObject({ code: 'LOCK_LOST', result: true });
+  });
+
   it('aborts the signal, even one that is first read afterwards', async () => {
     const lock = await locks.acquire('k', { ttl: 50, renew: false });
     const { signal } = lock;
@@ -171,6 +176,14 @@ describe('a lost lock', () => {
   it('is detected synchronously by code that blocked the event loop', async () => {
     const lock = await locks.acquire('k', { ttl: 30 });
     afterBlocking(60, () => expect(() => lock.throwIfLost()).toThrow(expect.objectContaining({ code: 'LOCK_LOST' })));
+  });
+
+  it.each<[string, (lock: Lock) => unknown, unknown]>([
+    ['held', (lock) => lock.held, false],
+    ['remaining()', (lock) => lock.remaining(), 0],
+  ])('shows in %s before any timer has fired', async (_, read, expected) => {
+    const lock = await locks.acquire('k', { ttl: 30 });
+    afterBlocking(60, () => expect([read(lock), lock.signal.aborted]).toEqual([expected, true]));
   });
 });
 
@@ -260,6 +273,32 @@ describe('nesting', () => {
     });
     expect(locks.current()).toBeUndefined();
   });
+});
+
+describe('the arguments of a call', () => {
+  it('keep their keys when the caller changes its array', async () => {
+    const keys = ['a'];
+    const call = locks.withLock(keys, (lock) => lock.keys);
+    keys[0] = 'b';
+    expect(await call).toEqual(['a']);
+  });
+
+  it('are read again when the caller reuses its options', async () => {
+    const options = { enabled: false };
+    expect(await locks.withLock('k', options, () => free())).toBe(true);
+    options.enabled = true;
+    expect(await locks.withLock('k', options, () => free())).toBe(false);
+  });
+});
+
+it('gives each acquisition an owner token of 128 bits that do not come from Math.random()', async () => {
+  const acquire = jest.spyOn(store, 'acquire');
+  const random = jest.spyOn(Math, 'random').mockReturnValue(0.5);
+  for (let call = 0; call < 1_000; call += 1) await locks.withLock('k', () => undefined);
+  random.mockRestore();
+  const owners = acquire.mock.calls.map(([{ owner }]) => owner);
+  expect(new Set(owners.filter((owner) => /^[0-9a-f]{32}$/.test(owner))).size).toBe(1_000);
+  for (let digit = 0; digit < 32; digit += 1) expect(new Set(owners.map((owner) => owner[digit])).size).toBe(16);
 });
 
 describe("the caller's signal", () => {
@@ -400,6 +439,24 @@ describe('hand-off within the process', () => {
     expect(new Set(tokens).size).toBe(31);
     expect(order.indexOf('there')).toBeLessThanOrEqual(17);
     await other.engine.close(0);
+  });
+
+  it('yields to other processes once its time has passed since the grant, however short each hold is', async () => {
+    const other = start('other');
+    const here = Array.from({ length: 10 }, () => locks.withLock('k', () => elapse(20)));
+    const before = Date.now();
+    expect(await other.locks.withLock('k', () => Date.now() - before)).toBe(60);
+    await Promise.all(here);
+    await other.engine.close(0);
+  });
+
+  it('does not pass on a lease that leaves no time for a renewal', async () => {
+    store.renew = () => Promise.reject(new Error('no reply'));
+    const lock = await locks.acquire('k', { ttl: 60 });
+    const next = locks.acquire('k', { ttl: 60 });
+    await elapse(40);
+    await lock.release();
+    expect((await next).remaining()).toBeGreaterThan(50);
   });
 
   it('skips callers whose lease would not be renewed', async () => {

@@ -11,7 +11,7 @@ import {
   LockService,
   WithoutOverlapping,
 } from '../../../lib/index.js';
-import { withTestLocks } from '../../../lib/testing/index.js';
+import { fakeLockService, withTestLocks } from '../../../lib/testing/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
 
@@ -39,6 +39,32 @@ describe('a reentrant call', () => {
     await fleet.clock.advance(600);
     expect(write).not.toHaveBeenCalled();
     expect(call.error).toBeInstanceOf(LockLostError);
+  });
+
+  it('no longer holds the key after its own release, which leaves the outer lock alone', async () => {
+    await locks.withLock('a', (outer) =>
+      locks.withLock('a', { reentrant: true }, async (inner) => {
+        await Promise.all([inner.release(), inner.release()]);
+        expect([inner.held, outer.held]).toEqual([false, true]);
+      }),
+    );
+  });
+
+  it('acquires the key again after its ancestor has released it', async () => {
+    await locks.withLock('a', async (outer) => {
+      await outer.release();
+      expect(locks.current()).toBeUndefined();
+      expect(await locks.withLock('a', { reentrant: true }, () => locks.inspect('a'))).toBeDefined();
+    });
+  });
+
+  it("is never made by acquire(), tryAcquire() or campaign(), whatever the module's default", async () => {
+    const service = fakeLockService({ reentrant: true });
+    await service.withLock('a', async () => {
+      expect(await service.tryAcquire('a')).toBeNull();
+      await expect(service.acquire('a', { wait: 0 })).rejects.toThrow(LockReentrancyError);
+      await expect(service.campaign('a', { wait: 0 }, jest.fn())).rejects.toThrow(LockReentrancyError);
+    });
   });
 
   it('with a further key has a smaller token than the next holder', async () => {

@@ -75,6 +75,39 @@ describe('several keys', () => {
     expect(call.error).toBeInstanceOf(LockLostError);
   });
 
+  it.each(['a', 'b'])('are lost together when %s is lost', async (key) => {
+    const seen: boolean[] = [];
+    const call = locks.withLock(['a', 'b'], { onLost: 'throw' }, async (lock) => {
+      await locks.forceRelease(key);
+      seen.push(lock.held, !lock.signal.aborted, await lock.release());
+    });
+    await expect(call).rejects.toMatchObject({ code: 'LOCK_LOST', key });
+    expect(seen).toEqual([false, false, false]);
+  });
+
+  it('have no common token if the store counts tokens for each key', async () => {
+    const service = fleet.start(fleet.wrapStore({ guarantees: { ...fleet.store.guarantees, fencing: 'per-key' } }));
+    await expect(service.withLock(['a', 'b'], (lock) => lock.fencingToken)).rejects.toThrow('no single token');
+  });
+
+  it('are all extended by extend()', async () => {
+    await locks.withLock(['a', 'b'], { ttl: 500, renew: false }, async (lock) => {
+      await lock.extend('1m');
+      expect(await locks.list()).toMatchObject([{ remaining: 60_000 }, { remaining: 60_000 }]);
+    });
+  });
+
+  it('are never taken over by hand-off, after which a new token would cover a key that is gone', async () => {
+    const first = await locks.acquire('a');
+    const callback = jest.fn();
+    fleet.track(locks.withLock(['a', 'b'], { wait: 100 }, callback));
+    await fleet.store.forceRelease('a');
+    await fleet.occupy('a', 1_000);
+    await first.release();
+    await fleet.clock.advance(100);
+    expect(callback).not.toHaveBeenCalled();
+  });
+
   it('keeps no key for minHold when the call is refused', async () => {
     await fleet.occupy('b', 700);
     const call = fleet.track(locks.withLock(['a', 'b'], { wait: 100, minHold: '10s' }, jest.fn()));
@@ -93,6 +126,29 @@ describe('several keys', () => {
     expect(await locks.list()).toEqual([]);
   });
 });
+
+it.each([[['b']], [['a', 'b']]])(
+  'never starts a callback whose lease expires just after the grant of %j',
+  async (keys) => {
+    const outcomes = new Set<unknown>();
+    // Other code blocks the event loop at each step between the request and the callback.
+    for (let steps = 0; steps < 30; steps += 1) {
+      fleet = new VirtualFleet();
+      locks = fleet.start();
+      // Only 'b' expires, because 'a' has the lease of the outer call.
+      const outcome = await locks.withLock('a', { ttl: '1h' }, async () => {
+        const call = fleet.track(locks.withLock(keys, { ttl: 500, wait: 0, reentrant: true }, (lock) => lock.held));
+        for (let step = 0; step < steps; step += 1) await Promise.resolve();
+        fleet.block(500);
+        await fleet.clock.advance(0);
+        return call;
+      });
+      outcomes.add(outcome.error instanceof LockLostError ? 'lost' : outcome.value);
+    }
+    expect([...outcomes]).toEqual(expect.arrayContaining(['lost', true]));
+    expect(outcomes).not.toContain(false);
+  },
+);
 
 describe('a lease that changes over a slow network', () => {
   /** Lets another process compete for the key, and returns the first time at which both consider it theirs. */
@@ -230,6 +286,16 @@ describe('a lease that outlives its caller', () => {
     const successor = fleet.track(remote.acquire('a', { ttl: '4s', wait: 2_000 }));
     await fleet.clock.advance(2_000);
     expect(successor.error).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  });
+
+  it("is not passed to a successor with its predecessor's ttl", async () => {
+    await fleet.occupy('a', 200);
+    const service = fleet.start(fleet.wrapStore({ renew: () => Promise.reject(new Error('timeout')) }));
+    fleet.track(service.acquire('a', { ttl: '1h', wait: 100 }));
+    const successor = fleet.track(service.acquire('a', { ttl: '4s' }));
+    await fleet.clock.advance(500);
+    expect(successor.value?.held).toBe(true);
+    expect((await locks.inspect('a'))?.remaining).toBeLessThanOrEqual(4_000);
   });
 
   it('is given back to the store when it is force-released during minHold', async () => {

@@ -1,6 +1,9 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import type { LockStore, RenewOutcome } from '../../../lib/core/contract/index.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { fakeLockService } from '../../../lib/testing/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
+import { TestEngine } from '../../support/test-engine.js';
 
 const ttl = 3_000;
 
@@ -40,6 +43,72 @@ it('retries a failed renewal until the lease expires', async () => {
   expect(signal.reason).toMatchObject({ code: 'LOCK_LOST' });
 });
 
+it.each(['a', 'b'])('loses only %s when a batch of renewals finds it gone', async (gone) => {
+  const { fleet, locks, batches } = start();
+  const held = [await locks.acquire('a', { ttl }), await locks.acquire('b', { ttl })];
+  await fleet.store.forceRelease(gone);
+  await fleet.clock.advance(ttl / 2);
+  expect(batches).toEqual([2]);
+  expect(held.filter(({ signal }) => signal.aborted)).toMatchObject([{ key: gone }]);
+});
+
+it('does not revive a lock that has expired before the reply to its renewal is read', async () => {
+  const fleet = new VirtualFleet();
+  const lock = await fleet
+    .start(fleet.remoteStore({ renewalReply: () => ({ delay: ttl / 3 }) }))
+    .acquire('key', { ttl });
+  await fleet.clock.advance(ttl / 2);
+  fleet.block(ttl / 2);
+  // The reply is now handled before the timer of the expiry.
+  await fleet.clock.advance(ttl / 6);
+  expect(lock.held).toBe(false);
+});
+
+it('keeps others out until the release if the store still has a lease that counts as lost', async () => {
+  const fleet = new VirtualFleet();
+  const locks = fleet.start(fleet.remoteStore({ renewalReply: () => ({ delay: 0, lost: true }) }));
+  const lock = await locks.acquire('key', { ttl });
+  await fleet.clock.advance(ttl);
+  expect([lock.held, await fleet.start().tryAcquire('key')]).toEqual([false, null]);
+  await lock.release();
+  expect(await fleet.store.inspect('key')).toBeUndefined();
+});
+
+it('renews each lock in its own store', async () => {
+  const { clock, store } = new VirtualFleet();
+  const locks = fakeLockService({ stores: { default: store, jobs: memoryStore({ clock }) }, clock, ttl });
+  const held = [await locks.acquire('a'), await locks.acquire('b', { store: 'jobs' })];
+  await clock.advance(2 * ttl);
+  expect(held).toMatchObject([{ held: true }, { held: true }]);
+});
+
+it('counts a shorter lease from its request, before the store has confirmed it', async () => {
+  const fleet = new VirtualFleet();
+  const process = new TestEngine(fleet.remoteStore({ renewalReply: () => ({ delay: ttl }) }), fleet.clock);
+  const hold = await process.acquire('key', { ttl: 10 * ttl });
+  void hold.lease.renew(ttl);
+  expect(hold.remaining()).toBeLessThan(ttl);
+});
+
+it('limits an extension to the ttl of an unconfirmed acquisition, which may still arrive', async () => {
+  const fleet = new VirtualFleet();
+  const remote = fleet.remoteStore({ renewalReply: () => ({ delay: 500 }) });
+  const acquire = jest.fn(remote.acquire).mockRejectedValueOnce(new Error('timeout'));
+  const lock = fleet.track(fleet.start({ ...remote, acquire }).acquire('key', { ttl }));
+  await fleet.clock.advance(100);
+  const remaining = fleet.track(lock.value!.extend('1m'));
+  await fleet.clock.advance(500);
+  expect(remaining.value).toBeLessThan(ttl - 500);
+});
+
+it('reports a loss, and not an outage, if a lock expires while extend() gets no reply', async () => {
+  const fleet = new VirtualFleet();
+  const locks = fleet.start(fleet.remoteStore({ renewalReply: () => ({ delay: ttl, lost: true }) }));
+  const extension = fleet.track((await locks.acquire('key', { ttl })).extend('1m'));
+  await fleet.clock.advance(ttl);
+  expect(extension.error).toMatchObject({ code: 'LOCK_LOST' });
+});
+
 it('keeps a key for a minHold beyond its ttl although a renewal fails', async () => {
   let failures = 1;
   const { fleet, locks } = start((renew) => (failures-- > 0 ? Promise.reject(new Error('no reply')) : renew()));
@@ -62,6 +131,17 @@ it('keeps a lock that is granted before the reply to the forced release that fre
   await fleet.clock.advance(2 * ttl);
   expect(forced.value).toBe(true);
   expect(next.value?.held).toBe(true);
+});
+
+it('notifies at once a holder whose lock is granted while the forced release is on its way', async () => {
+  const fleet = new VirtualFleet();
+  const locks = fleet.start(
+    fleet.wrapStore({ forceRelease: (key) => fleet.sleep(100).then(() => fleet.store.forceRelease(key)) }),
+  );
+  void locks.forceRelease('key');
+  const { signal } = await locks.acquire('key');
+  await fleet.clock.advance(100);
+  expect(signal.aborted).toBe(true);
 });
 
 it('keeps an exclusive lock while the renewal of a permit gets no reply', async () => {

@@ -107,9 +107,9 @@ describe('a malformed reply to renew() is unconfirmed: the lock is held until it
     expect(store.inspectSync(name)).toBeUndefined();
   });
 
-  it('extend() reports it as unavailable, and the lock is still held', async () => {
+  it.each([[[]], [['gone']]])('extend() reports %j as unavailable, and the lock is still held', async (reply) => {
     const hold = await process.acquire('k', { ttl: 1_000 });
-    store.onRenewed = () => [];
+    store.onRenewed = () => reply;
     await expect(hold.extend(2_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     expect(hold.checkHeld()).toBe(true);
     expect(await hold.release()).toBe(true);
