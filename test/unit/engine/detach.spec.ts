@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
+import { inspect } from 'node:util';
 import {
   createLockService,
   LockErrorCode,
@@ -7,6 +8,7 @@ import {
   type LockStore,
 } from '../../../lib/index.js';
 import { fakeLockService, testLocks } from '../../../lib/testing/index.js';
+import { failureOf } from '../../support/failure.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
 const LOST = { code: LockErrorCode.Lost };
@@ -20,6 +22,13 @@ beforeEach(() => {
   sender = fleet.start();
   receiver = fleet.start();
 });
+
+/** Starts a process whose transfers take `ms` to reach the store. */
+function withSlowTransfers(ms: number): LockService {
+  return fleet.start(
+    fleet.wrapStore({ transfer: (request) => fleet.sleep(ms).then(() => fleet.store.transfer!(request)) }),
+  );
+}
 
 describe('a detached lock', () => {
   it('stays taken after its callback, and is renewed and released by the process that resumes it', async () => {
@@ -64,6 +73,40 @@ describe('a detached lock', () => {
     expect(await sender.list()).toHaveLength(2);
   });
 
+  it('is left to the caller that has its first key, however slow that one is', async () => {
+    const handle = await sender.withLock(['a', 'b'], (lock) => lock.detach());
+    const slow = fleet.track(withSlowTransfers(20).resume(handle));
+    await fleet.clock.advance(20);
+    await expect(receiver.resume(handle)).rejects.toMatchObject(LOST);
+    await fleet.clock.advance(20);
+    expect(slow).toMatchObject({ value: { keys: ['a', 'b'], held: true } });
+  });
+
+  it('is not resumed if its first key expires during the transfer of the second', async () => {
+    const handle = await sender.withLock(['a', 'b'], (lock) => lock.detach());
+    const resumed = fleet.track(withSlowTransfers(200).resume(handle, { ttl: 100, renew: false }));
+    await fleet.clock.advance(400);
+    expect(resumed).toMatchObject({ error: LOST });
+  });
+
+  it('ends at the maxHold of resume()', async () => {
+    const { signal } = await receiver.resume(await sender.withLock('a', (lock) => lock.detach()), { maxHold: 500 });
+    await fleet.clock.advance(500);
+    expect(signal.reason).toMatchObject(LOST);
+  });
+
+  it("is free after its release, whatever the minHold of the receiver's module", async () => {
+    const locks = fakeLockService({ store: fleet.store, clock: fleet.clock, minHold: '1m' });
+    const lock = await locks.resume(await sender.withLock('a', (each) => each.detach()));
+    await lock.release();
+    expect(await sender.list()).toEqual([]);
+  });
+
+  it('is not resumed if its sender had locking disabled', async () => {
+    const handle = await sender.withLock('a', { enabled: false }, (lock) => lock.detach());
+    await expect(receiver.resume(handle)).rejects.toMatchObject(LOST);
+  });
+
   it('is not handed off to a local waiter, who gets the key after the release', async () => {
     const lock = await sender.acquire('a');
     const waiter = fleet.track(sender.withLock('a', () => 'ran'));
@@ -83,11 +126,14 @@ describe('a detached lock', () => {
     expect(await sender.list()).toEqual([]);
   });
 
-  it('is released if the reply to its transfer is lost', async () => {
-    const transfer: LockStore['transfer'] = (request) =>
-      fleet.store.transfer!(request).then(() => Promise.reject(new Error('timeout')));
+  it.each<[string, () => Promise<unknown>, LockErrorCode]>([
+    ['lost', () => Promise.reject(new Error('timeout')), LockErrorCode.Unavailable],
+    ['malformed', async () => ({}), LockErrorCode.Unavailable],
+    ['a refusal, because the client has sent it twice', async () => undefined, LockErrorCode.Lost],
+  ])('is released if the reply to its transfer is %s', async (_, reply, code) => {
+    const transfer: LockStore['transfer'] = (request) => fleet.store.transfer!(request).then(reply) as never;
     const lock = await fleet.start(fleet.wrapStore({ transfer })).acquire('a');
-    await expect(lock.detach()).rejects.toMatchObject({ code: LockErrorCode.Unavailable });
+    await expect(lock.detach()).rejects.toMatchObject({ code });
     await fleet.clock.advance(1);
     expect(await sender.list()).toEqual([]);
   });
@@ -119,6 +165,17 @@ describe('a detached lock', () => {
     expect(resumed).toMatchObject({ value: { keys: ['a', 'b'], held: true } });
     await resumed.value?.release();
     await closed;
+  });
+
+  it('is released, and not resumed, if the service closes during the transfer', async () => {
+    const handle = await sender.withLock('a', (lock) => lock.detach('10m'));
+    const locks = withSlowTransfers(20);
+    const resumed = fleet.track(locks.resume(handle));
+    const closed = locks.runtime.engine.close(0);
+    await fleet.clock.advance(20);
+    await closed;
+    expect(resumed).toMatchObject({ error: { code: LockErrorCode.Shutdown } });
+    expect(await sender.list()).toEqual([]);
   });
 
   it('frees all of its keys if one transfer fails during the shutdown', async () => {
@@ -165,6 +222,14 @@ describe('detach() refuses, and keeps the lock', () => {
     });
   });
 
+  it('if only a later key is shared with the outer call', async () => {
+    await sender.withLock('b', async (outer) => {
+      const call = sender.withLock(['a', 'b'], { reentrant: true }, (lock) => lock.detach());
+      await expect(call).rejects.toThrow('reentrant call');
+      expect(outer.held).toBe(true);
+    });
+  });
+
   it('for a leader', async () => {
     await expect(sender.campaign('a', (lock) => lock.detach())).rejects.toThrow('lock of a leader');
   });
@@ -184,10 +249,27 @@ it.each([undefined, {}, '', 'not a handle', Buffer.from('["default",["a"],["*"]]
   },
 );
 
-it('resume() refuses a handle that was built from an owner token', async () => {
+it('resume() refuses a handle that lacks the secret of a key', async () => {
+  const handle = Buffer.from(JSON.stringify(['default', ['a', 'b'], ['0'.repeat(32)]])).toString('base64url');
+  await expect(receiver.resume(handle)).rejects.toThrow('must be the string from await lock.detach()');
+});
+
+it('resume() does not show a damaged handle, which still contains its secrets', async () => {
+  const handle = await sender.withLock('a', (lock) => lock.detach());
+  const error = await failureOf(receiver.resume(handle.slice(0, -2)));
+  expect(error.message).toContain('a malformed string');
+  expect(inspect(error)).not.toContain(handle.slice(0, 12));
+});
+
+it('resume() refuses a handle that was built from an owner token, before and after detach()', async () => {
+  const forge = async () => {
+    const { owner } = (await fleet.store.inspect('a'))!;
+    return Buffer.from(JSON.stringify(['default', ['a'], [owner]])).toString('base64url');
+  };
   const lock = await sender.acquire('a');
-  const { owner } = (await fleet.store.inspect('a'))!;
-  const forged = Buffer.from(JSON.stringify(['default', ['a'], [owner]])).toString('base64url');
-  await expect(receiver.resume(forged)).rejects.toMatchObject(LOST);
-  expect(await lock.release()).toBe(true);
+  const earlier = await forge();
+  await expect(receiver.resume(earlier)).rejects.toMatchObject(LOST);
+  const handle = await lock.detach();
+  for (const forged of [earlier, await forge()]) await expect(receiver.resume(forged)).rejects.toMatchObject(LOST);
+  expect((await receiver.resume(handle)).held).toBe(true);
 });
