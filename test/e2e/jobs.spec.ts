@@ -9,6 +9,7 @@ import { CLAIM_PREFIX } from '../../lib/core/jobs/tick.js';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,
+  LeaderElection,
   LockModule,
   LockService,
   OnOneInstance,
@@ -98,6 +99,9 @@ function eventsOf<E extends LockEventName>(app: TestingModule, name: E): LockEve
   app.get(LockService).on(name, (event) => events.push(event));
   return events;
 }
+
+/** Lists the keys in a store, including the claims. */
+const storedKeys = (store: LockStore = locks.options.store) => store.list!({ prefix: '', limit: 100 });
 
 /** Returns the shared store with some members replaced. */
 function storeWith(overrides: Partial<LockStore>): LockStore {
@@ -325,6 +329,17 @@ describe('@OnOneInstance with @Cron', () => {
     expect(runs).toEqual(['b']);
   });
 
+  it('gives back a claim that is confirmed only after the shutdown has stopped waiting', async () => {
+    const slowToClose = { provide: 'database', useValue: { onModuleDestroy: () => elapse(20_000) } };
+    const store = storeWith({ acquire: (request) => elapse(7_000).then(() => locks.options.store.acquire(request)) });
+    const a = await instance('a', [Report, slowToClose], { store });
+    // Keeps the store open, which would otherwise drop the claim when it closes.
+    await instance('b', []);
+    await advanceTo(FIRST_TICK + 1);
+    await a.close();
+    expect({ runs, claims: await storedKeys() }).toEqual({ runs: [], claims: [] });
+  });
+
   it('retries a claim that no instance has won', async () => {
     const connection: Partial<LockStore> = {
       async acquire() {
@@ -350,7 +365,7 @@ describe('@OnOneInstance with @Cron', () => {
   it('keeps only recent claims, and does not list them as locks', async () => {
     const service = (await instance('a', [Report])).get(LockService);
     await elapse(10 * MINUTE);
-    expect(await locks.options.store.list!({ prefix: '', limit: 100 })).toHaveLength(2);
+    expect(await storedKeys()).toHaveLength(2);
     await using _lock = await service.acquire(`report:tick:${START + 10 * MINUTE}`);
     expect(await service.list({ limit: 1 })).toMatchObject([{ key: _lock.key }]);
   });
@@ -492,6 +507,39 @@ describe('@WithoutOverlapping', () => {
   });
 });
 
+describe("whatever the module's defaults are, a job with @WithoutOverlapping", () => {
+  const Exclusive = jobWith(WithoutOverlapping());
+
+  it('skips a call that its own run makes', async () => {
+    const job = (await instance('a', [Exclusive], { reentrant: true })).get(Exclusive);
+    work = async () => runs.length === 1 && job.run();
+    await job.run();
+    expect(runs).toEqual(['a']);
+  });
+
+  it('holds its lock for exactly as long as a run', async () => {
+    const [a, b] = await pair(Exclusive, { ttl: '1s', renew: false, minHold: '1m' });
+    work = () => elapse(5_000);
+    const running = a.get(Exclusive).run();
+    await elapse(4_000);
+    expect(await b.get(Exclusive).run()).toBeUndefined();
+    await running;
+    expect(await b.get(Exclusive).run()).toBe('done');
+  });
+});
+
+it.each([
+  ['outer', [OnOneInstance({ store: 'jobs' }), WithoutOverlapping()]],
+  ['inner', [OnOneInstance(), WithoutOverlapping({ store: 'jobs' })]],
+])('a job keeps its claim and its lock in the store that its %s decorator names', async (_, decorators) => {
+  const jobs = memoryStore();
+  await instance('a', [jobWith(cron(), ...decorators)], { store: undefined, stores: { default: memoryStore(), jobs } });
+  let keys: string[] = [];
+  work = async () => (keys = (await storedKeys(jobs)).map(({ key }) => key));
+  await elapse(MINUTE);
+  expect(keys).toEqual([expect.stringContaining(CLAIM_PREFIX), 'Report.run']);
+});
+
 describe('the lock of a claimed tick', () => {
   const Both = jobWith(cron(), OnOneInstance('report'), WithoutOverlapping());
 
@@ -540,6 +588,21 @@ describe('the lock of a claimed tick', () => {
     const run = service.runJob('job', { tick, maxDelay: '20s', withoutOverlapping: true }, () => 'ran');
     await expect(run).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE', cause });
     expect(Math.floor((Date.now() - tick.getTime()) / 1_000)).toBe(seconds);
+  });
+
+  it('is cleaned up if its first request had no reply and its retry finds another run', async () => {
+    const abandon = jest.fn(async () => undefined);
+    const connection: Partial<LockStore> = { abandon };
+    const service = (await instance('a', [], { store: storeWith(connection) })).get(LockService);
+    await using _otherRun = await (await instance('b', [])).get(LockService).acquire('job');
+    connection.acquire = (request) => {
+      if (request.key !== 'job') return locks.options.store.acquire(request);
+      delete connection.acquire;
+      return Promise.reject(new Error('timeout'));
+    };
+    expect(await service.runJob('job', { tick: new Date(), withoutOverlapping: true }, () => 'ran')).toBeUndefined();
+    await elapse(1);
+    expect(abandon.mock.calls).toEqual([['job', expect.any(String)]]);
   });
 
   it('does not make a direct call wait for the store', async () => {
@@ -600,6 +663,44 @@ describe('LockService.runJob()', () => {
     const run = () => service.runJob('job', { tick: new Date(START) }, () => Promise.reject(new Error('no paper')));
     await expect(run()).rejects.toThrow('no paper');
     await expect(run()).resolves.toBeUndefined();
+  });
+
+  it('keeps the claim of a late tick for maxDelay + maxClockSkew', async () => {
+    const service = (await instance('a', [])).get(LockService);
+    await service.runJob('job', { tick: new Date(START), maxDelay: '10s', maxClockSkew: '5s' }, () => undefined);
+    expect(await storedKeys()).toMatchObject([{ remaining: 15_000 }]);
+  });
+
+  it('does not take a malformed reply for a claim, and gives back what it may have won', async () => {
+    const store = storeWith({
+      acquire: (request) => locks.options.store.acquire(request).then(() => ({ acquired: 'no' }) as never),
+    });
+    const service = (await instance('a', [], { store })).get(LockService);
+    const run = service.runJob('job', { tick: new Date(), maxDelay: '1s' }, () => 'ran');
+    await expect(run).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await storedKeys()).toEqual([]);
+  });
+
+  it('does not take its own claim for that of another instance', async () => {
+    // As when a quorum has been missed, although some of the nodes have granted the key.
+    const connection: Partial<LockStore> = {
+      async acquire(request) {
+        delete connection.acquire;
+        await locks.options.store.acquire(request);
+        return { acquired: false };
+      },
+    };
+    const service = (await instance('a', [], { store: storeWith(connection) })).get(LockService);
+    expect(await service.runJob('job', { tick: new Date() }, () => 'ran')).toBe('ran');
+  });
+
+  it('claims in the named store, and reports no key as the template', async () => {
+    const jobs = memoryStore();
+    const app = await instance('a', [], { store: undefined, stores: { default: memoryStore(), jobs } });
+    const started = eventsOf(app, 'jobStarted');
+    await app.get(LockService).runJob('report:jane', { tick: new Date(), store: 'jobs' }, () => undefined);
+    expect(await storedKeys(jobs)).toHaveLength(1);
+    expect(started).toMatchObject([{ key: 'report:jane', template: undefined }]);
   });
 
   it('fails if an outage outlasts maxDelay', async () => {
@@ -821,6 +922,44 @@ describe('the keys of jobs', () => {
     await expect(
       instance('c', [], {}, regions([Cron(EVERY_MINUTE), OnOneInstance('sync:<this.typo>')], ['eu'])),
     ).rejects.toThrow('<this.typo> is undefined');
+  });
+
+  it.each([':', '-', '/', '😀'])(
+    'different properties never give one key, with the separator %s',
+    async (separator) => {
+      class Sync {
+        constructor(
+          readonly tenant: string,
+          readonly region: string,
+        ) {}
+
+        @Cron(EVERY_MINUTE)
+        @OnOneInstance(`sync:<this.tenant>${separator}<this.region>`)
+        run(): void {
+          runs.push(this.tenant);
+        }
+      }
+      // On separate instances, no check at start-up could find the collision.
+      await instance('a', [{ provide: Sync, useValue: new Sync(`x${separator}y`, 'z') }]);
+      await instance('b', [{ provide: Sync, useValue: new Sync('x', `y${separator}z`) }]);
+      await elapse(MINUTE);
+      expect(runs).toHaveLength(2);
+    },
+  );
+
+  it('a job is reported with its template, which has none of its values', async () => {
+    const app = await instance('a', [], {}, regions([Cron(EVERY_MINUTE), OnOneInstance('sync:<this.region>')], ['eu']));
+    const started = eventsOf(app, 'jobStarted');
+    await elapse(MINUTE);
+    expect(started).toMatchObject([{ key: 'sync:eu', template: 'sync:<this.region>' }]);
+  });
+
+  it('a job cannot have the key of an election, whose leader would block every run', async () => {
+    @LeaderElection('feed')
+    class Feed {
+      onLeadershipAcquired(): void {}
+    }
+    expect(await start(Feed, jobWith(WithoutOverlapping('feed')))).toMatch('@LeaderElection("feed") both use the key');
   });
 
   it('two overrides cannot share the default lock of a method that they may call', async () => {

@@ -13,6 +13,7 @@ import {
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
+import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -122,6 +123,17 @@ describe('@LeaderElection', () => {
     }
     const app = await instance(testLocks(), 'a', Feed, Other);
     await until(() => app.get(Other).leads && app.get(Feed).terms.length === 1);
+  });
+
+  it('elects in the named store, which all providers of an election must agree on', async () => {
+    const options = () => ({ stores: { default: memoryStore(), jobs: memoryStore() } });
+    const work = jest.fn((lock: Lock) => lock.store);
+    const inJobs = leader(work, 'feed', { store: 'jobs' });
+    await instance({ options: options() }, 'a', inJobs);
+    await until(() => work.mock.calls.length === 1);
+    expect(work).toHaveReturnedWith('jobs');
+    const error = await failureOf(instance({ options: options() }, 'b', inJobs, Feed));
+    expect(error.message).toContain('a different ttl or store');
   });
 
   it('a factory provider takes part', async () => {
@@ -307,8 +319,24 @@ describe('campaign()', () => {
     expect(templates).toEqual(['feed', 'feed:<tenant>']);
   });
 
+  it.each([{ mode: 'shared' }, { permits: 2 }])('refuses %j, which would elect several leaders', async (options) => {
+    await expect(fakeLockService().campaign('x', options as never, () => 'led')).rejects.toThrow('there is no option');
+  });
+
+  it('starts no term once the shutdown has begun, even with locking disabled', async () => {
+    const app = await instance({ options: { enabled: false } }, 'a');
+    await app.close();
+    await expect(app.get(LockService).campaign('x', () => 'led')).rejects.toMatchObject({ code: 'LOCK_SHUTDOWN' });
+  });
+
   it('aborts the signal when the body ends', async () => {
     expect((await fakeLockService().campaign('x', ({ signal }) => signal)).aborted).toBe(true);
+  });
+
+  it("frees the key at the end of its term, whatever the module's minHold", async () => {
+    const locks = fakeLockService({ minHold: '1m' });
+    await locks.campaign('x', () => undefined);
+    expect(await locks.inspect('x')).toBeUndefined();
   });
 
   it("ignores the module's limits on waiting", async () => {
@@ -334,9 +362,6 @@ describe('campaign()', () => {
     const second = b.get(LockService).campaign('x', {}, () => 'second');
     gate.open();
     expect(await Promise.all([first, second])).toEqual(['first', 'second']);
-    await expect(b.get(LockService).campaign('x', { permits: 2 } as never, () => 1)).rejects.toThrow(
-      /no option "permits"/,
-    );
   });
 
   it('waits indefinitely, even when wait is explicitly undefined', async () => {
