@@ -25,7 +25,9 @@ async function start<T>(
   app = await Test.createTestingModule({
     imports: [LockModule.forRoot({ store: memoryStore(), wait: '1s', ...options } as LockModuleOptions)],
     providers: [provider],
-  }).compile();
+  })
+    .setLogger(silent)
+    .compile();
   await app.init();
   return { it: await app.resolve(provider), locks: app.get(LockService) };
 }
@@ -347,6 +349,12 @@ describe('@DistributedLock on a service', () => {
       hidden() {
         return of(1) as unknown as Promise<number>;
       }
+      @DistributedLock('k')
+      async generator(): Promise<AsyncGenerator<number>> {
+        return (async function* () {
+          yield 1;
+        })();
+      }
       @DistributedLock('k', { returns: 'observable' })
       told() {
         return of(1) as unknown as Promise<number>;
@@ -354,6 +362,7 @@ describe('@DistributedLock on a service', () => {
     }
     const { it: service } = await start(Service);
     await expect(service.hidden()).rejects.toThrow(/set returns: 'observable'/);
+    await expect(service.generator()).rejects.toThrow(/set returns: 'asyncIterable'/);
     await expect(firstValueFrom(service.told() as unknown as Observable<number>)).resolves.toBe(1);
   });
 
@@ -385,6 +394,49 @@ describe('@DistributedLock on a service', () => {
     }
     const { it: service } = await start(Service);
     expect([await service.locked(5), await service.locked(50)]).toEqual([false, true]);
+  });
+
+  it.each([undefined, null, 0, '', 'false'])('does not run the method if its condition returns %p', async (value) => {
+    @Injectable()
+    class Service {
+      @DistributedLock('k', { condition: () => value as never })
+      async pay(): Promise<string> {
+        return 'ran';
+      }
+    }
+    const { it: service } = await start(Service);
+    await expect(service.pay()).rejects.toThrow('must return true or false');
+  });
+
+  it("fails a stream that has lost its lock with onLost: 'throw'", async () => {
+    @Injectable()
+    class Service {
+      @DistributedLock('k', { onLost: 'throw', maxHold: '10ms' })
+      observe(): Observable<number> {
+        return interval(20).pipe(take(1));
+      }
+      @DistributedLock('k', { onLost: 'throw', maxHold: '10ms' })
+      async *iterate(): AsyncGenerator<number> {
+        yield elapse(20, 0);
+      }
+    }
+    const { it: service } = await start(Service);
+    await expect(lastValueFrom(service.observe())).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    await expect(collect(service.iterate())).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  });
+
+  it('locks in the named store if the method has an onContended function', async () => {
+    @Injectable()
+    class Service {
+      @DistributedLock('k', { store: 'jobs', wait: 0, onContended: () => 'busy' })
+      async run(): Promise<string> {
+        return 'ran';
+      }
+    }
+    const stores = { default: memoryStore(), jobs: memoryStore() };
+    const { it: service, locks } = await start(Service, { store: undefined, stores });
+    await using _held = await locks.acquire('k', { store: 'jobs' });
+    expect(await service.run()).toBe('busy');
   });
 
   it('refuses an async condition or key function', async () => {
@@ -506,6 +558,22 @@ describe('@DistributedLock on a service', () => {
     const results = await Promise.all([first.get(Service).run(), second.get(Service).run()]);
     expect(results).toEqual(['ran', undefined]);
     await Promise.all([first.close(), second.close()]);
+  });
+
+  it('locks although an earlier application with the same class had locking disabled', async () => {
+    @Injectable()
+    class Service {
+      @Inject(LockService) private readonly locks!: LockService;
+      @DistributedLock('k')
+      async isLocked(): Promise<boolean> {
+        return (await this.locks.inspect('k')) !== undefined;
+      }
+    }
+    for (const enabled of [false, true]) {
+      await app?.close();
+      const { it: service } = await start(Service, { enabled });
+      expect(await service.isLocked()).toBe(enabled);
+    }
   });
 
   it('names the missing module', async () => {

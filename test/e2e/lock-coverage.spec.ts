@@ -1,5 +1,5 @@
 // The lock of a handler lasts as long as its work, whatever surrounds the handler and whoever stops waiting for it.
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import {
   Controller,
   Get,
@@ -32,6 +32,7 @@ import {
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
@@ -189,6 +190,53 @@ describe('a handler among interceptors', () => {
     );
   });
 
+  it.each<[string, (fleet: VirtualFleet, locks: LockService) => unknown]>([
+    ['a forced release', (_, locks) => locks.forceRelease('account')],
+    ['a blocked event loop', (fleet) => fleet.block(60_000)],
+  ])("fails with onLost: 'throw' before its transaction commits, after %s", async (_, lose) => {
+    const fleet = new VirtualFleet();
+    const commit = jest.fn(async () => undefined);
+    @Injectable()
+    class Accounts {
+      @Inject(LockService) private readonly locks!: LockService;
+
+      @DistributedLock('account', { onLost: 'throw' })
+      @UseInterceptors({ intercept: (_context, next) => TRANSACTIONS['operators']!(next, commit) })
+      async deposit(): Promise<void> {
+        await lose(fleet, this.locks);
+      }
+    }
+    const imports = [lockModule({ store: fleet.store, clock: fleet.clock })];
+    const app = await Test.createTestingModule({ imports, providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    const handler = app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit');
+    await expect(handler()).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    expect(commit).not.toHaveBeenCalled();
+    await app.close();
+  });
+
+  it('runs the stream that it returns under its lock, which the interceptors do not inherit', async () => {
+    const seen: unknown[] = [];
+    const record = () => void seen.push(app.get(LockService).current()?.key);
+    @Injectable()
+    class Accounts {
+      @DistributedLock('account')
+      @UseInterceptors({ intercept: (_context, next) => next.handle().pipe(tap(record)) })
+      async deposit(): Promise<Observable<number>> {
+        return of(1, 2).pipe(tap({ subscribe: record }));
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    await app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')();
+    expect(seen).toEqual(['account', undefined, undefined]);
+    await app.close();
+  });
+
   it('is not aborted by an interceptor that takes only its first value', async () => {
     let signal: AbortSignal | undefined;
     @Injectable()
@@ -262,6 +310,21 @@ describe('a handler among interceptors', () => {
     const accounts = app.get(Accounts);
     expect(await app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit')()).toBe(2);
     expect(await keysOf(app).free('account')).toBe(true);
+    await app.close();
+  });
+
+  it('does not read <ctx.…> from an argument that is no request', async () => {
+    @Injectable()
+    class Consumer {
+      @DistributedLock('user:<ctx.user.id>')
+      async consume(_message: unknown): Promise<void> {}
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Consumer] })
+      .setLogger(silent)
+      .compile();
+    const consumer = app.get(Consumer);
+    const handler = app.get(ExternalContextCreator).create(consumer, consumer.consume, 'consume');
+    await expect(handler({ user: { id: 7 } })).rejects.toThrow('the call has no request');
     await app.close();
   });
 

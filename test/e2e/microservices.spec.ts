@@ -33,6 +33,7 @@ import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
+import { failureOf } from '../support/failure.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, gatedStream, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 import { clientOf, type Client } from '../support/nest/rpc-client.js';
@@ -43,6 +44,13 @@ class Busy implements ExceptionFilter {
   catch({ cause }: RpcException): Observable<never> {
     const { key, holder } = cause as LockContendedError;
     return throwError(() => ({ busy: key, holder }));
+  }
+}
+
+@Catch(RpcException)
+class Echo implements ExceptionFilter {
+  catch(exception: RpcException): Observable<never> {
+    return throwError(() => exception);
   }
 }
 
@@ -80,6 +88,11 @@ class Orders {
     return 'ran';
   }
 
+  @UseFilters(Echo)
+  @MessagePattern('echoed')
+  @DistributedLock('quick', { wait: 0 })
+  async echoed(): Promise<void> {}
+
   @MessagePattern('fallback without interceptor')
   @DistributedLock('quick', { wait: 0, onContended: ({ context }) => context?.getType() ?? 'none' })
   async fallbackWithoutInterceptor(): Promise<void> {}
@@ -93,6 +106,12 @@ class Orders {
   @DistributedLock('failing')
   async failing(): Promise<void> {
     throw new RpcException({ code: 404, message: 'no such order' });
+  }
+
+  @MessagePattern('guarded')
+  @DistributedLock('guarded', { onLost: 'throw' })
+  guarded(): Promise<void> {
+    return this.gate.pass();
   }
 
   @MessagePattern('stream')
@@ -246,6 +265,21 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await expect(ask('filtered')).rejects.toMatchObject({ busy: 'quick', holder: 'holder-1' });
   });
 
+  it('shows neither the key nor the holder if a filter sends the whole exception', async () => {
+    await using _held = await locks.acquire('quick');
+    const sent = JSON.stringify(await failureOf(ask('echoed')));
+    expect(sent).toContain('LOCK_CONTENDED');
+    expect(sent).not.toMatch(/quick|holder-1/);
+  });
+
+  it('refuses a second subscription to an undeclared stream, which would run without the lock', async () => {
+    const orders = app.get(Orders);
+    orders.gate.open();
+    const stream = await orders.undeclaredStream();
+    await lastValueFrom(stream);
+    await expect(lastValueFrom(stream)).rejects.toThrow('can be subscribed to only once');
+  });
+
   it.each(['stream', 'undeclared stream'])('holds the lock of "%s" until it has completed', async (pattern) => {
     const { free } = keysOf(app);
     const values: number[] = [];
@@ -256,6 +290,18 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await completed;
     expect(values).toEqual([0, 1, 2]);
     expect(await free('stream')).toBe(true);
+  });
+
+  it("fails with onLost: 'throw' if the release reveals a loss", async () => {
+    const store = memoryStore();
+    await stop();
+    await start({ store });
+    const { gate } = app.get(Orders);
+    const answer = lastValueFrom(client.send('guarded', {}).pipe(toArray()));
+    await gate.reached;
+    await store.forceRelease('guarded');
+    gate.open();
+    await expect(answer).rejects.toEqual({ status: 'error', message: 'Internal server error' });
   });
 
   describe('with a store whose release takes time', () => {
