@@ -5,6 +5,7 @@ import { DistributedLock, LockModule, LockService, type LockStore, type StoreGua
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
+import { fakeLockService } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
 /** A store that declares stronger guarantees than it has. */
@@ -30,6 +31,7 @@ describe('guarantee: correctness', () => {
       redisStore({ url: 'redis://localhost' }),
       /a granted lock may be lost in a failover.*etcdStore\(\).*fencing token/,
     ],
+    ['a store that does not verify the owner', promising({ ownership: false }), /does not verify ownership/],
     ['a quorum without tokens', promising({ fencing: 'none' }), /no fencing tokens/],
   ])('is refused at start-up for %s, with the reason and the alternatives', async (_, store, message) => {
     const module = LockModule.forRoot({ store, guarantee: 'correctness', lazyConnect: true });
@@ -75,6 +77,26 @@ describe('guarantee: correctness', () => {
     // Inspection needs no guarantee.
     expect(await locks.inspect('k', { store: 'jobs' })).toBeUndefined();
     await app.close();
+  });
+
+  it.each<[string, (locks: LockService, store: string) => Promise<unknown>]>([
+    ['a shared lock', (locks, store) => locks.withLock('k', { store, mode: 'shared' }, () => 'ran')],
+    ['a permit', (locks, store) => locks.withLock('k', { store, permits: 2 }, () => 'ran')],
+    ['acquire()', (locks, store) => locks.acquire('k', { store })],
+    ['tryAcquire()', (locks, store) => locks.tryAcquire('k', { store })],
+    ['campaign()', (locks, store) => locks.campaign('k', { store }, () => 'ran')],
+    ['runJob()', (locks, store) => locks.runJob('k', { store, tick: new Date() }, () => 'ran')],
+    [
+      'resume()',
+      async (locks, store) =>
+        locks.resume(await locks.withLock('k', { store, guarantee: 'efficiency' }, (lock) => lock.detach())),
+    ],
+  ])('of the module refuses an unsuitable store for %s', async (_, call) => {
+    const locks = fakeLockService({
+      stores: { default: promising({}), jobs: memoryStore() },
+      guarantee: 'correctness',
+    });
+    await expect(call(locks, 'jobs')).rejects.toThrow(`guarantee is 'correctness', which the store "jobs"`);
   });
 
   it('is not enforced when locking is disabled, as in tests', async () => {

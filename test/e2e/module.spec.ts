@@ -98,6 +98,29 @@ describe('LockModule', () => {
     await app.close();
   });
 
+  it('does not let a reentrant call run under the same key of another store', async () => {
+    const app = await compile(LockModule.forRoot({ stores: { default: memoryStore(), jobs: memoryStore() } }));
+    const locks = app.get(LockService);
+    const rival = await locks.acquire('k', { store: 'jobs' });
+    const nested = () => locks.withLock('k', { store: 'jobs', reentrant: true, wait: 0 }, () => 'ran');
+    await expect(locks.withLock('k', nested)).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    await rival.release();
+    await app.close();
+  });
+
+  it('resumes, lists, inspects and force-releases a key in the named store only', async () => {
+    const app = await compile(LockModule.forRoot({ stores: { default: memoryStore(), jobs: memoryStore() } }));
+    const locks = app.get(LockService);
+    const store = 'jobs';
+    const resumed = await locks.resume(await locks.withLock('k', { store }, (lock) => lock.detach()));
+    expect([await locks.list(), await locks.list({ store })]).toMatchObject([[], [{ key: 'k', store }]]);
+    expect([await locks.inspect('k'), await locks.inspect('k', { store })]).toMatchObject([undefined, { store }]);
+    const other = await locks.acquire('k');
+    await locks.forceRelease('k', { store });
+    expect([resumed.held, await other.release()]).toEqual([false, true]);
+    await app.close();
+  });
+
   it('fails at bootstrap when a store cannot be opened, and closes those already open', async () => {
     const good = counting();
     const bad = counting(() => Promise.reject(new Error('no route to host')));
@@ -476,6 +499,18 @@ describe('LockService with bad input', () => {
     ],
     ['an empty key', (locks) => locks.tryAcquire(''), 'LOCK_KEY', /tryAcquire\(\): the key is ''/],
     ['half a surrogate pair', (locks) => locks.acquire('a\ud800'), 'LOCK_KEY', /surrogate/],
+    [
+      'a template as the key of a job',
+      (locks) => locks.runJob('report:<tenant>', { tick: new Date() }, () => undefined),
+      'LOCK_KEY',
+      /runJob\(\).*all calls would share one key/,
+    ],
+    [
+      'a template as the key of an election',
+      (locks) => locks.campaign('feed:<tenant>', () => undefined),
+      'LOCK_KEY',
+      /campaign\(\).*all calls would share one key/,
+    ],
     ['no keys', (locks) => locks.withLock([], async () => undefined), 'LOCK_KEY', /list of keys is empty/],
     [
       'a key that is none',
