@@ -91,19 +91,25 @@ describe.each(platforms.slice(0, 2))('a request without a usable value for a key
     const responses = await Promise.all(
       bodies.map((body) => fetch(url, { method: 'POST', headers, body: JSON.stringify(body) })),
     );
-    return { statuses: responses.map(({ status }) => status), errors: log.errors, warnings: log.warnings };
+    const texts = await Promise.all(responses.map((response) => response.text()));
+    return { statuses: responses.map(({ status }) => status), texts, errors: log.errors, warnings: log.warnings };
   }
 
   it.each(['template', 'function', 'condition', 'second-lock', 'stream'])(
     'receives 400 from /%s, which is logged once',
     async (path) => {
-      expect(await post(path, [...UNUSABLE, { order: { id: '1' } }])).toEqual({
+      expect(await post(path, [...UNUSABLE, { order: { id: '1' } }])).toMatchObject({
         statuses: [...UNUSABLE.map(() => 400), 201],
         errors: [],
         warnings: [expect.stringMatching(/on Shop\.\w+ refused a request with status 400/)],
       });
     },
   );
+
+  it('is told nothing about the key or the method', async () => {
+    const { texts } = await post('template', UNUSABLE);
+    expect(texts.join()).not.toMatch(/order|Shop/);
+  });
 
   it.each(['faulty-function', 'faulty-condition'])('is not blamed for the bug of /%s', async (path) => {
     const bug = { name: 'TypeError' };

@@ -90,6 +90,13 @@ class Orders {
     throw new ConflictException('Sold out');
   }
 
+  @Get('forged')
+  @DistributedLock(() => 'order:7\nforged')
+  async forged(): Promise<never> {
+    await gate.pass();
+    throw new Error('order:7\nforged');
+  }
+
   @Get('intercepted')
   @UseInterceptors(timeout)
   @DistributedLock('order:7')
@@ -244,6 +251,18 @@ describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
       expect(warnings).toEqual(FAILED);
     });
   });
+});
+
+it('escapes the control characters of a key and of an error', async () => {
+  const { clock, warnings, get } = await start(platforms[0]![1], [timeout]);
+  const { answer } = get('forged');
+  await gate.reached;
+  timeouts.next();
+  await answer;
+  await clock.advance(2 * TTL);
+  gate.open();
+  await until(() => warnings.length === 2);
+  expect(warnings).toEqual(Array(2).fill(expect.stringContaining('order:7\\u000aforged')));
 });
 
 it('logs one of many messages that a gateway refuses', async () => {

@@ -104,6 +104,12 @@ it('names the holder in the detail of a contended call', () => {
   );
 });
 
+it("keeps the callback's result out of a logged LockLostError", () => {
+  const error = new errors.LockLostError('k', 'its lease has expired', undefined, { card: 'secret-number' });
+  expect(error.result).toEqual({ card: 'secret-number' });
+  expect(JSON.stringify(error) + inspect(error)).not.toContain('secret-number');
+});
+
 describe.each(PLAIN_ERRORS)('a $name', ({ name, error }) => {
   it('has no HTTP status, so that Nest logs and hides it', () => {
     expect(error).not.toBeInstanceOf(HttpException);

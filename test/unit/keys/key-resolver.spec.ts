@@ -533,6 +533,11 @@ describe('lockKey', () => {
     expect(lockKey`k:${'x:y'}/${'a/b'}`).toBe(keyOf('k:<one>/<two>', two, ['x:y', 'a/b']));
   });
 
+  it('escapes the separator that follows a value, and control characters', () => {
+    expect(lockKey`k/${'x/y'}/${'z'}`).not.toBe(lockKey`k/${'x'}/${'y/z'}`);
+    expect(lockKey`k:${'\0\n\x7f'}`).toBe('k:%00%0A%7F');
+  });
+
   it('refuses the same input as a template', () => {
     expect(() => lockKey('order:7' as never)).toThrow(/called with 'order:7', but is a tag/);
     expect(() => lockKey`order::${'7'}`).toThrow(/empty segment/);

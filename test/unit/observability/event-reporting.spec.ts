@@ -53,6 +53,11 @@ it('escapes the control characters of a key, in log lines and in errors', () => 
   expect([lost.key, contended.key]).toEqual([key, key]);
 });
 
+it.each(['000d', '007f', '0085', '009b', '2028', '2029', '202e', '2066'])('escapes U+%s in a log line', (code) => {
+  events.emit('contended', { ...about, key: String.fromCharCode(parseInt(code, 16)), waited: 0, holder: undefined });
+  expect(lines).toEqual([['debug', expect.stringContaining(`"\\u${code}"`)]]);
+});
+
 it('logs each lost lock as an error, and outages as warnings', () => {
   const error = new Error('The lock on "order:7" is no longer held: gone');
   events.emit('lost', { ...about, held: 12.3, error, atRelease: false });
