@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { test } from '@jest/globals';
-import { memoryStore } from '../../lib/stores/memory/index.js';
-import { storeConformance } from '../../lib/testing/index.js';
+import { jest, test } from '@jest/globals';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { fakeLockService, storeConformance } from '../../lib/testing/index.js';
 import { memoryProcess } from '../support/workers/memory-process.js';
 
 const shared = memoryStore();
@@ -44,4 +44,22 @@ test('closing a memory store ends every wait with an error, and may be repeated'
   await store.close();
   await store.close();
   await waiting;
+});
+
+test('the tokens of a memory store grow when the wall clock is set back', async () => {
+  const locks = fakeLockService({ store: memoryStore() });
+  const token = () => locks.withLock('key', (lock) => lock.fencingToken);
+  const earlier = await token();
+  const now = jest.spyOn(Date, 'now').mockReturnValue(Date.now() - 3_600_000);
+  assert.ok((await token().finally(() => now.mockRestore())) > earlier);
+});
+
+test('memory records refuse to open in production, unless singleProcess is set', async () => {
+  const env = jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV: 'production' });
+  try {
+    await assert.rejects(memoryRecords().open(), /NODE_ENV=production.*singleProcess: true/);
+    await memoryRecords({ singleProcess: true }).open();
+  } finally {
+    env.restore();
+  }
 });
