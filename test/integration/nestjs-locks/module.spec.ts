@@ -67,6 +67,30 @@ it.each([
   await source.close();
 });
 
+it('refuses half of a surrogate pair, which would collide with another key on the server', async () => {
+  const source = lockStoreOf(memoryStore());
+  await expect(source.acquire('a\ud800', 'owner', 60_000)).rejects.toMatchObject({ code: 'LOCK_KEY' });
+  await source.close();
+});
+
+it('does not confuse two locks whose key and owner join to the same string', async () => {
+  const source = lockStoreOf(memoryStore());
+  await source.acquire('ab', 'c', 60_000);
+  expect([await source.renew('a', 'bc', 60_000), await source.release('a', 'bc')]).toEqual([false, false]);
+  await source.close();
+});
+
+it.each([
+  ['a lease', { renew: () => Promise.reject(new Error('no reply')) }],
+  // Its keep-alives never arrive, so the session ends long before the requested ttl.
+  ['a session', { name: 'etcd', renew: undefined }],
+])('fails to renew %s that the store has not confirmed', async (_, overrides) => {
+  const source = lockStoreOf(Object.assign(memoryStore(), overrides));
+  await source.acquire('key', 'owner', 60_000);
+  await expect(source.renew('key', 'owner', 600_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  await source.close();
+});
+
 it('logs the warnings of the store', async () => {
   const warnings: unknown[] = [];
   const store = Object.assign(memoryStore(), { warnings: ['the server evicts keys'] });
