@@ -38,9 +38,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
 import { defer, from, map, NEVER, of, race, retry, switchMap, timeout, type Observable } from 'rxjs';
+import { LockFencedError } from '../../lib/fencing/index.js';
 import { header, IdempotencyModule, Idempotent, type IdempotentOptions } from '../../lib/idempotency/index.js';
-import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
+import { DistributedLock, LockModule, LockService, WithoutOverlapping, type LockError } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
@@ -209,12 +211,25 @@ const NOT_REPLAYABLE = {
   ),
   'a StreamableFile': route([idempotent()], () => new StreamableFile(stream())),
   'a response above maxSize': route([idempotent()], () => 'x'.repeat(20_000)),
+  'a response with more bytes than maxSize, but fewer characters': route([idempotent()], () => '€'.repeat(4_000)),
+  'status 304': route([idempotent()], (reply) => void reply.status(304)),
+  'a body that the handler compressed': route(
+    [idempotent()],
+    (reply) => reply.header('content-encoding', 'gzip').send(gzipSync('paid')),
+    { manual: true },
+  ),
   'a result that JSON cannot encode': route([idempotent()], () => ({ amount: 5n })),
   'a failing interceptor': route([intercepted(map(() => fail(new Error('late')))), idempotent()], paid),
 };
 const RETRYABLE = {
   'an error': route([idempotent()], () => fail(new Error('down'))),
-  'status 429': route([idempotent()], () => fail(new HttpException('later', 429))),
+  ...Object.fromEntries(
+    [401, 408, 423, 425, 429, 499].map((status) => [
+      `status ${status}`,
+      route([idempotent()], () => fail(new HttpException('later', status))),
+    ]),
+  ),
+  'a lock error with status 409': route([idempotent()], () => fail(new LockFencedError('refused', 1n))),
   'a 503 that the handler sets': route([idempotent()], (reply) => void reply.status(503)),
   'a 503 that the handler sends': route([idempotent()], (reply) => reply.status(503).send('later'), { manual: true }),
   'a response that storeIf rejects': route([idempotent({ storeIf: ({ status }) => status !== 201 })], paid),
@@ -276,7 +291,19 @@ const REFUSALS = Object.entries(REFUSERS).map(([name, { body, decorators = [], m
     under(keyedByArgument({ storeIf: () => true })),
   ] as const;
 });
+const LOST_LOCKS = [200, 409, 503].map((status) => {
+  const filter = UseFilters({
+    catch: ({ code }: LockError, host) => host.getArgByIndex<Reply>(1).status(status).send(code),
+  });
+  return [status, route([keyedByArgument(), locked({ onLost: 'throw' }), filter], slow)] as const;
+});
 const PATHS = {
+  headers: route([idempotent()], (reply) => void reply.header('x-receipt', '7').header('x-session', 'secret')),
+  // Express 4 does this for a body that it has not parsed.
+  emptyBody: route(
+    [UseGuards({ canActivate: (context) => !!Object.assign(context.getArgByIndex(0), { body: {} }) }), idempotent()],
+    paid,
+  ),
   byArgument: route([keyedByArgument()], paid),
   rethrown: route([idempotent(), UseFilters({ catch: fail })], paid),
   failsAfterSend: route(
@@ -316,7 +343,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     for (const className of ['Original', 'Renamed']) {
       const module = await Test.createTestingModule({
         imports: [
-          IdempotencyModule.forRoot({ records, maxSize: 10_000 }),
+          IdempotencyModule.forRoot({ records, maxSize: 10_000, replayHeaders: ['X-Receipt'] }),
           LockModule.forRoot({ store: memoryStore() }),
         ],
         controllers: routes.map((create) => create(className)),
@@ -392,6 +419,13 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect([second.body, effects]).toEqual([first.body, 1]);
   });
 
+  it('replays a custom header only if replayHeaders names it', async () => {
+    const post = client(PATHS.headers);
+    expect((await post(0)).headers).toMatchObject({ 'x-receipt': '7', 'x-session': 'secret' });
+    const { headers } = await post(1);
+    expect([headers['x-receipt'], headers['x-session'], effects]).toEqual(['7', undefined, 1]);
+  });
+
   it('stores the record before the response ends', async () => {
     const post = client(PATHS.plain);
     const complete = records.complete.bind(records);
@@ -450,6 +484,16 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     await Promise.all([first, once(lastResponse, 'close')]);
     gate.open();
     expect([await post(1), effects]).toMatchObject([expected, 1]);
+  });
+
+  it.each(LOST_LOCKS)('does not run again after a lost lock that a filter reports as %d', async (status, path) => {
+    const post = client(path);
+    const first = post(0);
+    await gate.reached;
+    await apps[0]!.get(LockService).forceRelease('stock');
+    gate.open();
+    expect(await first).toMatchObject({ status, body: 'LOCK_LOST' });
+    expect([await post(1), effects]).toMatchObject([{ body: 'IDEMPOTENCY_NOT_REPLAYABLE' }, 1]);
   });
 
   it.each(Object.entries(CONTENDED))('leaves no record when %s', async (_, path) => {
@@ -515,6 +559,16 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect([await post(0), await post(0, { path: PATHS.guarded }), effects]).toMatchObject([PAID, PAID, 2]);
   });
 
+  it('separates the methods of one path', async () => {
+    const post = client(PATHS.plain);
+    expect([await post(0), await post(1, { method: 'DELETE' }), effects]).toMatchObject([PAID, PAID, 2]);
+  });
+
+  it('compares the query string', async () => {
+    const post = client(`${PATHS.plain}?amount=5`);
+    expect([await post(0), await post(1, { path: `${PATHS.plain}?amount=9` })]).toMatchObject([PAID, { status: 422 }]);
+  });
+
   it('compares the URL in addition to a custom fingerprint', async () => {
     const post = client(PATHS.fingerprinted);
     expect([await post(0), await post(1, { path: `${PATHS.fingerprinted}2` })]).toMatchObject([PAID, { status: 422 }]);
@@ -536,6 +590,11 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   });
 
   if (platform === 'Express') {
+    it('does not take an empty object for the content of a body that no parser has read', async () => {
+      const init = { body: '<a/>', headers: { 'content-type': 'application/xml' } };
+      expect([await client(PATHS.emptyBody)(0, init), effects]).toMatchObject([{ status: 415 }, 0]);
+    });
+
     it('compares the content of uploads on disk', async () => {
       const post = client(PATHS.multer);
       const responses = [await post(0, upload('one')), await post(1, upload('one')), await post(1, upload('two'))];

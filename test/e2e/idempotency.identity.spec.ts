@@ -1,5 +1,5 @@
 // Two operations, or two clients, share a record only if the application says so.
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import {
   applyDecorators,
   Body,
@@ -16,16 +16,26 @@ import { runInThisContext } from 'node:vm';
 import { ModuleRef } from '@nestjs/core';
 import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
+import {
+  header,
+  IdempotencyModule,
+  IdempotencyService,
+  Idempotent,
+  type IdempotencyModuleOptions,
+} from '../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { testIdempotency, withTestLocks } from '../../lib/testing/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { nextTurn } from '../support/time.js';
 
 const apps: TestingModule[] = [];
 afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
 
-async function start({ imports = [], ...metadata }: ModuleMetadata, options = { records: memoryRecords() }) {
+async function start(
+  { imports = [], ...metadata }: ModuleMetadata,
+  options: IdempotencyModuleOptions = { records: memoryRecords() },
+) {
   const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot(options), ...imports], ...metadata });
   const app = await (await module.setLogger(silent).compile()).init();
   apps.push(app);
@@ -112,6 +122,26 @@ describe('two methods', () => {
     for (const provider of providers) expect(await app.get(provider).handle('1')).toBe('first');
   });
 
+  it('stay apart in two stores, even if they are shared', async () => {
+    const stores = ['default', 'other'];
+    const providers = stores.map((store) => handlerWith(['pay:<id>', { shared: true, store }], store));
+    const app = await start({ providers }, { records: { default: memoryRecords(), other: memoryRecords() } });
+    expect(await Promise.all(providers.map((provider) => app.get(provider).handle('1')))).toEqual(stores);
+  });
+
+  it('refuse an encrypted result that was copied from the other', async () => {
+    const records = memoryRecords();
+    const complete = records.complete.bind(records);
+    let copied: unknown;
+    records.complete = (key, owner, content, retain) => complete(key, owner, (copied ??= content), retain);
+    const [Mail, Ship] = ['mail', 'ship'].map((name) => handlerWith([(id: string) => id, { name }], name));
+    const encryption = { keys: { k1: Buffer.alloc(32, 1) }, current: 'k1' };
+    const app = await start({ providers: [Mail!, Ship!] }, { records, encryption });
+    for (const provider of [Mail!, Ship!]) await app.get(provider).handle('1');
+    expect(await app.get(Mail!).handle('1')).toBe('mail');
+    await expect(app.get(Ship!).handle('1')).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+  });
+
   it('stay apart in two applications with one store, and a renamed class keeps its records', async () => {
     const options = { records: memoryRecords() };
     const results = [];
@@ -133,6 +163,19 @@ describe('an operation', () => {
     [[header('Key', { scope: 'global' }), { name: 'pay' }], /do not apply to a header\(\) key/],
   ])('needs a name that does not depend on the call: %p', (use, message) => {
     expect(() => handlerWith(use)).toThrow(message);
+  });
+
+  it('frees its own record, in its own store, after a lost reply', async () => {
+    const other = memoryRecords();
+    const acquire = other.acquire.bind(other);
+    jest
+      .spyOn(other, 'acquire')
+      .mockImplementationOnce((...args) => acquire(...args).then(() => Promise.reject(new Error('no reply'))));
+    const Handler = handlerWith(['pay:<id>', { store: 'other', wait: 0 }], 'paid');
+    const app = await start({ providers: [Handler] }, { records: { default: memoryRecords(), other } });
+    await expect(app.get(Handler).handle('1')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await nextTurn();
+    expect(await app.get(Handler).handle('1')).toBe('paid');
   });
 });
 

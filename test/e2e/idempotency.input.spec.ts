@@ -71,6 +71,10 @@ class Payments {
   @Idempotent(header('Idempotency-Key', { scope: (request: { body: { id: number } }) => request.body.id }))
   async byAccount() {}
 
+  @Post('numeric')
+  @Idempotent(header('Idempotency-Key', { scope: (request: { body: { id: string } }) => Number(request.body.id) }))
+  async byNumber() {}
+
   @Post('faulty-scope')
   @Idempotent(header('Idempotency-Key', { scope: (request: { usr: { id: string } }) => request.usr.id }))
   async faultyScope() {}
@@ -148,6 +152,24 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it.each(['event', 'account'])('refuses an ID that the JSON parser has rounded, at /%s', async (path) => {
     expect((await post(path, { type: 'application/json', body: '{"id":9007199254740993}' })).status).toBe(400);
     expect(warnings).toEqual([expect.stringContaining('is 9007199254740992, which is not a safe integer')]);
+  });
+
+  it.each([
+    ['account', ''],
+    ['account', null],
+    ['account', {}],
+    ['numeric', 'ann'],
+  ])('refuses a scope that many clients would share, at /%s with the ID %j', async (path, id) => {
+    expect((await post(path, { type: 'application/json', body: JSON.stringify({ id }) })).status).toBe(400);
+  });
+
+  it.each([
+    ['255 characters', 'k'.repeat(255), 201],
+    ['256 characters', 'k'.repeat(256), 400],
+    ['a control character', 'k\tk', 400],
+    ['a character beyond ASCII', 'ké', 400],
+  ])('limits a key to 255 printable ASCII characters: %s', async (_, key, status) => {
+    expect((await post('header', { key })).status).toBe(status);
   });
 
   it.each(['faulty-scope', 'faulty-key', 'misconfigured-scope'])('does not blame the client for /%s', async (path) => {

@@ -41,6 +41,14 @@ it('serves a hundred calls with two store requests', async () => {
   expect([body.mock.calls.length, acquire.mock.calls.length]).toEqual([1, 2]);
 });
 
+it('compares the payload of each call that one reply serves', async () => {
+  const { idempotency } = await start();
+  await idempotency.run('k', { fingerprint: 5 }, () => 'paid 5');
+  const calls = [5, 9, undefined, 5].map((fingerprint) => caught(idempotency.run('k', { fingerprint }, () => 'again')));
+  const mismatch = { code: 'IDEMPOTENCY_MISMATCH' };
+  expect(await Promise.all(calls)).toMatchObject(['paid 5', mismatch, mismatch, 'paid 5']);
+});
+
 it('logs an outage of the record store with its cause, at most once in ten seconds', async () => {
   const { records, acquire } = counted();
   const warnings: string[] = [];
@@ -70,6 +78,35 @@ it('retries a failed request as the same owner, until the wait of each call ends
   expect(release.mock.calls).toEqual([['k', acquire.mock.calls[1]?.[1]]]);
   acquire.mockRestore();
   expect(await second).toBe(5_000);
+});
+
+it('does not run a call whose lease, from a request without a reply, has since been taken over', async () => {
+  const records = memoryRecords();
+  const acquire = records.acquire.bind(records);
+  jest
+    .spyOn(records, 'acquire')
+    .mockImplementationOnce((...args) => acquire(...args).then(() => Promise.reject(new Error('no reply'))))
+    .mockImplementationOnce(async (...args) => {
+      const found = await acquire(...args);
+      await elapse(1_000);
+      await acquire('k', 'another process', '', 60_000);
+      return found;
+    });
+  const { idempotency } = await start({ records, lockTtl: '1s', wait: '5s' });
+  expect(await caught(idempotency.run('k', () => 'ran'))).toMatchObject({ code: 'IDEMPOTENCY_CONFLICT' });
+});
+
+it('frees a key whose request fails only after its caller has given up', async () => {
+  const records = memoryRecords();
+  const acquire = records.acquire.bind(records);
+  jest.spyOn(records, 'acquire').mockImplementationOnce(async (...args) => {
+    await acquire(...args);
+    await elapse(1_000);
+    throw new Error('no reply');
+  });
+  const { idempotency } = await start({ records, lockTtl: '1h' });
+  expect(await caught(idempotency.run('k', { wait: 100 }, () => 'first'))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  expect(await idempotency.run('k', () => 'next')).toBe('next');
 });
 
 it('does not report a store that has gone silent as a call in flight', async () => {

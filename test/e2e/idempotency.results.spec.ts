@@ -12,9 +12,9 @@ import {
   UseInterceptors,
   type Type,
 } from '@nestjs/common';
-import { FileInterceptor } from '@nestjs/platform-express';
+import { FileFieldsInterceptor, FileInterceptor } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Readable } from 'node:stream';
 import {
   header,
@@ -108,6 +108,13 @@ describe('a stored result', () => {
     expect(await idempotency.run<unknown>('k', () => 'again')).toEqual(result);
   });
 
+  it('is subject to maxSize if it is an exception', async () => {
+    const idempotency = await service({ maxSize: 1_000, storeIf: () => true });
+    const refuse = () => Promise.reject(new ConflictException('x'.repeat(2_000)));
+    await expect(idempotency.run('k', refuse)).rejects.toBeInstanceOf(ConflictException);
+    await expect(idempotency.run('k', refuse)).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+  });
+
   it('does not fail the first call, however deep it is', async () => {
     const idempotency = await service({ storeIf: () => true });
     const deep = JSON.parse(`${'['.repeat(20_000)}${']'.repeat(20_000)}`) as object;
@@ -130,6 +137,33 @@ describe('a stored result', () => {
     expect(await migrating.run('k', () => 'again')).toBe('plain');
   });
 
+  it.each([false, true])('is encrypted differently each time, with allowUnencrypted: %s', async (allowUnencrypted) => {
+    const encryption = { keys: { k1: Buffer.alloc(32, 1) }, current: 'k1', allowUnencrypted };
+    const contents = new Set<unknown>();
+    for (const records of [memoryRecords(), memoryRecords()]) {
+      const complete = jest.spyOn(records, 'complete');
+      await (await service({ records, encryption })).run('k', () => 'secret');
+      contents.add(complete.mock.lastCall?.[2]);
+    }
+    expect(contents.size).toBe(2);
+  });
+
+  it.each<[string, (tag: Buffer) => Buffer]>([
+    ['changed', (tag) => Buffer.from(tag.map((byte) => byte ^ 1))],
+    ['truncated to 12 bytes', (tag) => tag.subarray(0, 12)],
+    ['truncated to 4 bytes', (tag) => tag.subarray(0, 4)],
+    ['removed', () => Buffer.alloc(0)],
+  ])('is refused if its authentication tag was %s', async (_, forge) => {
+    const records = memoryRecords();
+    const complete = records.complete.bind(records);
+    const forged = (tag: string) => forge(Buffer.from(tag, 'base64')).toString('base64');
+    records.complete = (key, owner, content, retain) =>
+      complete(key, owner, (content as string).replace(/[^.]+$/, forged), retain);
+    const idempotency = await service({ records, encryption: { keys: { k1: Buffer.alloc(32, 1) }, current: 'k1' } });
+    await idempotency.run('k', () => 'secret');
+    await expect(idempotency.run('k', () => 'again')).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+  });
+
   it('is replayed by neighbouring deploys of a key rotation', async () => {
     const records = memoryRecords();
     const [k1, k2] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
@@ -146,6 +180,13 @@ describe('a stored result', () => {
       for (const reader of [deploys[index - 1], deploys[index + 1]])
         expect(await (reader ?? writer).run(`k${index}`, () => 'again')).toBe('first');
     }
+  });
+
+  it.each([
+    ['has 16 bytes, but must have 32', { keys: { k1: Buffer.alloc(16) }, current: 'k1' }],
+    ['there is no such key', { keys: { k1: Buffer.alloc(32) }, current: 'k2' }],
+  ])('needs a usable encryption key at start-up: %s', async (message, encryption) => {
+    await expect(service({ encryption })).rejects.toThrow(message);
   });
 
   it('is decrypted with a key whose ID contains dots', async () => {
@@ -233,6 +274,14 @@ describe('in a request', () => {
   @Controller('invoices')
   class Invoices extends Documents {}
 
+  /** A storage engine of multer that keeps the content elsewhere, as those for S3 do. */
+  const remoteStorage = {
+    _handleFile(_request: unknown, { stream }: { stream: Readable }, done: (error: null, file: object) => void) {
+      stream.resume().on('end', () => done(null, { path: 's3://bucket/file' }));
+    },
+    _removeFile: (_request: unknown, _file: unknown, done: (error: null) => void) => done(null),
+  };
+
   @Controller('files')
   class Files {
     @Post()
@@ -241,6 +290,16 @@ describe('in a request', () => {
     async upload(@UploadedFile() file: { size: number }, @Body() _body: unknown) {
       return { size: file.size };
     }
+
+    @Post('sides')
+    @UseInterceptors(FileFieldsInterceptor([{ name: 'front' }, { name: 'back' }]))
+    @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+    async uploadSides() {}
+
+    @Post('remote')
+    @UseInterceptors(FileInterceptor('file', { storage: remoteStorage }))
+    @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+    async uploadElsewhere() {}
   }
 
   async function listen() {
@@ -272,13 +331,29 @@ describe('in a request', () => {
     );
   });
 
+  function formOf(field: string, name: string, text: string): FormData {
+    const form = new FormData();
+    form.set(field, new Blob([text]), name);
+    return form;
+  }
+
   it('a different upload counts as a different request', async () => {
     const { post } = await listen();
-    const upload = async (text: string) => {
-      const form = new FormData();
-      form.set('file', new Blob([text]), 'a.txt');
-      return (await post('files', form)).status;
-    };
+    const upload = async (text: string) => (await post('files', formOf('file', 'a.txt', text))).status;
     expect([await upload('one'), await upload('one'), await upload('two')]).toEqual([201, 201, 422]);
+  });
+
+  it('an upload to one of several fields is compared by field, name and content', async () => {
+    const { post } = await listen();
+    const upload = async (...file: Parameters<typeof formOf>) => (await post('files/sides', formOf(...file))).status;
+    expect([await upload('front', 'a.txt', 'one'), await upload('front', 'a.txt', 'one')]).toEqual([201, 201]);
+    expect(await upload('back', 'a.txt', 'one')).toBe(422);
+    expect(await upload('front', 'b.txt', 'one')).toBe(422);
+    expect(await upload('front', 'a.txt', 'two')).toBe(422);
+  });
+
+  it('an upload that is neither in memory nor on disk is refused, because it cannot be compared', async () => {
+    const { post } = await listen();
+    expect((await post('files/remote', formOf('file', 'a.txt', 'one'))).status).toBe(415);
   });
 });

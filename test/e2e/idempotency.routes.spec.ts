@@ -1,11 +1,26 @@
-import { Controller, HttpCode, Post, Query, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import {
+  Controller,
+  HostParam,
+  HttpCode,
+  Post,
+  Query,
+  UseInterceptors,
+  Version,
+  VersioningType,
+  type NestInterceptor,
+} from '@nestjs/common';
 import { FastifyAdapter, RouteConstraints, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { once } from 'node:events';
+import { request, type IncomingMessage } from 'node:http';
+import { connect } from 'node:http2';
+import { json } from 'node:stream/consumers';
 import { timeout } from 'rxjs';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { listen } from '../support/nest/platforms.js';
 import { Gate, nextTurn } from '../support/time.js';
 
 let runs = 0;
@@ -23,6 +38,20 @@ class Payments {
   @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async refund() {
     return { refunded: (runs += 1) };
+  }
+
+  @Post('versioned')
+  @Version('1')
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async first() {
+    return { version: 1 };
+  }
+
+  @Post('versioned')
+  @Version('2')
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async second() {
+    return { version: 2 };
   }
 
   @Post('slow')
@@ -60,6 +89,15 @@ class Payments {
   }
 }
 
+@Controller({ host: ':tenant.shop' })
+class Tenants {
+  @Post('invoice')
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async invoice(@HostParam('tenant') tenant: string) {
+    return { tenant, run: (runs += 1) };
+  }
+}
+
 describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   let url: string;
   let close: () => Promise<void>;
@@ -69,28 +107,31 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     gate = new Gate();
     const module = Test.createTestingModule({
       imports: [IdempotencyModule.forRoot({ records: memoryRecords() })],
-      controllers: [Payments],
+      controllers: [Payments, Tenants],
     });
     const testing = await module.setLogger(silent).compile();
     const app =
       platform === 'Fastify' ? testing.createNestApplication(new FastifyAdapter()) : testing.createNestApplication();
+    app.enableVersioning({ type: VersioningType.HEADER, header: 'version' });
     await app.listen(0, '127.0.0.1');
     url = await app.getUrl();
     close = () => app.close();
   });
   afterEach(() => close());
 
-  async function post(path: string) {
-    const headers = { 'Idempotency-Key': 'k', connection: 'close' };
-    const response = await fetch(`${url}/${path}`, { method: 'POST', headers });
-    return { status: response.status, headers: response.headers, body: (await response.json()) as unknown };
+  // Not fetch(), which cannot set the Host header.
+  async function post(path: string, extra = {}) {
+    const headers = { 'Idempotency-Key': 'k', ...extra };
+    const sending = request(`${url}/${path}`, { method: 'POST', headers, agent: false }).end();
+    const [response] = (await once(sending, 'response')) as [IncomingMessage];
+    return { status: response.statusCode, headers: response.headers, body: await json(response) };
   }
 
   it('responds 409 with Retry-After while the first request runs', async () => {
     const first = post('slow');
     await gate.reached;
     const second = await post('slow');
-    expect([second.status, second.headers.get('retry-after')]).toEqual([409, '1']);
+    expect([second.status, second.headers['retry-after']]).toEqual([409, '1']);
     gate.open();
     expect((await first).body).toEqual({ run: 1 });
     expect((await post('slow')).body).toEqual({ run: 1 });
@@ -105,6 +146,16 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it('keeps two routes apart when they receive the same key', async () => {
     expect((await post('pay')).body).toEqual({ paid: 1 });
     expect((await post('refund')).body).toEqual({ refunded: 2 });
+  });
+
+  it('keeps two versions of a route apart', async () => {
+    for (const version of [1, 2]) expect((await post('versioned', { version })).body).toEqual({ version });
+  });
+
+  it("does not replay the response of one tenant's host to another", async () => {
+    for (const _ of [1, 2])
+      expect((await post('invoice', { host: 'ann.shop' })).body).toEqual({ tenant: 'ann', run: 1 });
+    expect((await post('invoice', { host: 'bob.shop' })).status).toBe(422);
   });
 
   it.each([
@@ -148,4 +199,22 @@ it('keeps two Fastify routes apart that differ only in their constraints', async
     bodies.push((await app.inject({ method: 'POST', url: '/', headers: { host, 'idempotency-key': 'k' } })).body);
   await app.close();
   expect(bodies).toEqual(hosts);
+});
+
+it('refuses an unparsed body that HTTP/2 sends without a length', async () => {
+  const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const module = await Test.createTestingModule({ imports, controllers: [Payments] })
+    .setLogger(silent)
+    .compile();
+  const adapter = new FastifyAdapter({ http2: true } as object);
+  adapter.getInstance().addContentTypeParser('application/xml', (_request, _payload, done) => done(null));
+  const app = module
+    .createNestApplication(adapter)
+    .enableVersioning({ type: VersioningType.HEADER, header: 'version' });
+  const session = connect(await listen(app));
+  const headers = { ':method': 'POST', ':path': '/pay', 'content-type': 'application/xml', 'idempotency-key': 'k' };
+  const [response] = await once(session.request(headers).end('<a/>'), 'response');
+  session.destroy();
+  await app.close();
+  expect(response[':status']).toBe(415);
 });

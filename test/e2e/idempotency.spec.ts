@@ -5,6 +5,7 @@ import {
   Headers,
   HttpException,
   Injectable,
+  Logger,
   Param,
   Post,
   Res,
@@ -159,6 +160,37 @@ describe('IdempotencyService', () => {
     await expect(idempotency.run('k', { store: 'none' }, () => 'd')).rejects.toThrow(/The module has: default, other/);
   });
 
+  it('keeps concurrent calls with one key in two stores apart', async () => {
+    const idempotency = await service({ records: { default: memoryRecords(), other: memoryRecords() } });
+    const stores = ['default', 'other', 'default', 'other'];
+    const calls = stores.map((store) => idempotency.run('k', { store }, () => elapse(50, store)));
+    expect(await Promise.all(calls)).toEqual(stores);
+  });
+
+  it.each([
+    ['24 hours by default', {}, {}, 24],
+    ["the module's retain", { retain: '2h' }, {}, 2],
+    ["the call's retain", { retain: '2h' }, { retain: '3h' }, 3],
+  ] as const)('replays a result for %s', async (_, defaults, options, hours) => {
+    const idempotency = await service(defaults);
+    await idempotency.run('k', options, () => 'first');
+    await elapse(hours * 3_600_000 - 1_000);
+    expect(await idempotency.run('k', () => 'early')).toBe('first');
+    await elapse(2_000);
+    expect(await idempotency.run('k', () => 'late')).toBe('late');
+  });
+
+  it('keeps the key through an outage that ends shortly before its lease', async () => {
+    const records = memoryRecords();
+    const extend = jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
+    const [one, other] = [await service({ records, lockTtl: '30s' }), await service({ records })];
+    const first = one.run('k', () => elapse(40_000, 'first'));
+    await elapse(27_000);
+    extend.mockRestore();
+    await elapse(4_000);
+    expect(await Promise.all([first, other.run('k', () => 'again')])).toEqual(['first', 'first']);
+  });
+
   it('retries a failed write of the record as the same owner', async () => {
     const records = memoryRecords();
     const complete = jest.spyOn(records, 'complete').mockRejectedValueOnce(new Error('connection lost'));
@@ -175,6 +207,27 @@ describe('IdempotencyService', () => {
     const first = one.run('k', () => elapse(300, 'first'));
     await elapse(200);
     expect(await Promise.all([first, other.run('k', () => elapse(3_000, 'second'))])).toEqual(['second', 'second']);
+  });
+
+  it('does not give a call that lost its lease the result of another payload', async () => {
+    const records = memoryRecords();
+    jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
+    const [one, other] = [await service({ records, lockTtl: 100 }), await service({ records })];
+    const first = one.run('k', { fingerprint: 5 }, () => elapse(300, 'paid 5'));
+    await elapse(200);
+    const second = other.run('k', { fingerprint: 9 }, () => 'paid 9');
+    expect(await Promise.all([first, second])).toEqual(['paid 5', 'paid 9']);
+  });
+
+  it('retains the result of a call that lost its lease if no other took over, and warns', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    const records = memoryRecords();
+    jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
+    const idempotency = await service({ records, lockTtl: 100 });
+    await idempotency.run('k', () => elapse(300, 'first'));
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('the lease expired'));
+    await elapse(60_000);
+    expect(await idempotency.run('k', () => 'again')).toBe('first');
   });
 
   it('refuses to replay cookies', async () => {

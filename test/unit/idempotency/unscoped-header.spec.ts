@@ -16,6 +16,7 @@ describe('an @Idempotent template that reads a header', () => {
     '<ctx.raw.headers.x-key>',
     '<ctx.headers.user>:<ctx.headers.x-key>',
     'pay:<ctx.body.id>:<ctx.headers.x-key>',
+    'pay:<ctx.query.id>:<ctx.headers.x-key>',
   ])('is refused without a scope: %s', (template) => {
     expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
   });
