@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Injectable,
   type CallHandler,
@@ -72,7 +72,7 @@ class Shop {
 describe.each([
   ['Express', () => new ExpressAdapter()],
   ['Fastify', () => new FastifyAdapter()],
-])('the inspector on %s', (_, adapter) => {
+])('the inspector on %s', (platform, adapter) => {
   let app: INestApplication;
   let locks: LockService;
   let origin: string;
@@ -93,7 +93,14 @@ describe.each([
     const write = (line: unknown) => void log.push(String(line));
     const logger = { log: write, warn: write, error: write };
     const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }), inspector],
+      imports: [
+        LockModule.forRoot({
+          stores: { default: store, second: memoryStore({ singleProcess: true }) },
+          instance: 'shop-1',
+          shutdownTimeout: 0,
+        }),
+        inspector,
+      ],
       providers: [Shop],
     })
       .setLogger(logger)
@@ -158,6 +165,31 @@ describe.each([
     for (const path of ['', '/inspector.js']) expect((await fetch(`${origin}/admin/locks${path}`)).status).toBe(403);
     for (const path of ['state', 'release']) {
       expect((await fetch(`${origin}/admin/locks/${path}`, { method: 'POST' })).status).toBe(403);
+    }
+  });
+
+  it('admits only requests that every guard of a list allows', async () => {
+    const overVpn: CanActivate = {
+      canActivate: (context) => 'x-vpn' in context.getArgByIndex<IncomingMessage>(0).headers,
+    };
+    await start(LockInspectorModule.forRoot({ ...guarded, guard: [OperatorGuard, overVpn] }));
+    const vpn = { 'x-vpn': 'yes' };
+    const statuses = [];
+    for (const headers of [operator, vpn, { ...operator, ...vpn }])
+      statuses.push((await fetch(`${origin}/admin/locks`, { headers })).status);
+    expect(statuses).toEqual([403, 403, 200]);
+  });
+
+  it('warns at start-up if it has no guard', async () => {
+    await start(LockInspectorModule.forRoot({ path: '/locks' }));
+    expect(log).toContainEqual(expect.stringContaining('/locks has no guard'));
+  });
+
+  it('lets no response be framed or cached', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    for (const { headers } of [await page(), await post('state', {})]) {
+      expect(headers.get('content-security-policy')).toContain("frame-ancestors 'none'");
+      expect(headers.get('cache-control')).toBe('no-store');
     }
   });
 
@@ -234,6 +266,41 @@ describe.each([
     );
   });
 
+  it('accepts a release only from its own origin, and only as JSON', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    await locks.acquire(KEY);
+    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
+    const release = async (headers: Record<string, string>) =>
+      (await post('release', { store: 'default', key: KEY, holders }, headers)).status;
+    for (const other of ['null', 'http://127.0.0.1:1', origin.replace('//', '//evil.example/')])
+      expect(await release({ origin: other })).toBe(403);
+    for (const site of ['cross-site', 'none']) expect(await release({ origin, 'sec-fetch-site': site })).toBe(403);
+    // A page can send this type to any origin without a preflight request.
+    expect(await release({ origin, 'content-type': 'text/plain; type="application/json"' })).toBe(400);
+    expect(await release({ 'sec-fetch-site': 'same-origin' })).toBe(200);
+  });
+
+  it('logs a release whose reply is lost', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    await locks.acquire(KEY);
+    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
+    store.forceRelease = () => Promise.reject(new Error('no reply'));
+    expect((await post('release', { store: 'default', key: KEY, holders }, { origin })).status).toBe(503);
+    expect(log).toContainEqual(expect.stringContaining(`releases "${KEY}"`));
+  });
+
+  it('shows and releases the locks of the chosen store only', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    await locks.acquire(KEY);
+    await locks.acquire(KEY, { store: 'second', permits: 2 });
+    expect((await state({ prefix: KEY })).locks.rows).toMatchObject([{ mode: 'exclusive' }]);
+    const { rows } = (await state({ store: 'second', prefix: KEY })).locks;
+    expect(rows).toMatchObject([{ mode: 'permits' }]);
+    await post('release', { store: 'second', key: KEY, holders: rows[0]!.holders }, { origin });
+    expect(await locks.inspect(KEY)).toBeDefined();
+    expect(await locks.inspect(KEY, { store: 'second' })).toBeUndefined();
+  });
+
   it('finds a hidden key by its template or in full, but not by a prefix', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     await using _order = await locks.acquire(KEY);
@@ -289,6 +356,14 @@ describe.each([
     expect(log).toContainEqual(expect.stringMatching(/holder a, .*holder a, .*holder b\\u000aforged/));
   });
 
+  it('counts holders that a store without fencing tokens cannot tell apart', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    const holders = ['first', 'second'].map((owner) => ({ owner, label: 'a' }));
+    store.inspect = async () => ({ ...holders[0]!, limit: 2, holders });
+    const named = [{ holder: 'a', token: null }];
+    expect((await post('release', { store: 'default', key: KEY, holders: named }, { origin })).status).toBe(409);
+  });
+
   it('copies nothing of the request path into the page', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     // fetch() would drop the fragment.
@@ -307,12 +382,30 @@ describe.each([
     expect((await post('state', {}, { 'content-type': 'text/plain' })).status).toBe(400);
   });
 
+  // Fastify always has a parser, with a limit of its own.
+  if (platform === 'Express') {
+    it('limits the size of a body with bodyParser: false', async () => {
+      await start(LockInspectorModule.forRoot(guarded), undefined, false);
+      expect((await post('state', { prefix: 'x'.repeat(200_000) })).status).toBe(400);
+    });
+  }
+
   it('reports a store that does not respond', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     const down = async () => Promise.reject(Object.assign(new Error(SECRET), { code: 'ECONNREFUSED' }));
     store.list = down;
     expect((await state({ prefix: 'order:' })).locks).toEqual({ unavailable: 'ECONNREFUSED' });
   });
+});
+
+it('hashes hidden keys differently in each process, so that guesses cannot be hashed elsewhere', async () => {
+  const hashes = new Set<string>();
+  for (const _ of [1, 2]) {
+    await jest.isolateModulesAsync(async () => {
+      hashes.add((await import('../../lib/inspector/inspector-state.js')).hashOf(KEY));
+    });
+  }
+  expect(hashes.size).toBe(2);
 });
 
 describe('LockInspectorModule', () => {
@@ -332,6 +425,7 @@ describe('LockInspectorModule', () => {
       await expect(start(() => LockInspectorModule.forRoot({ path: '/locks' }))).rejects.toThrow(
         /a guard is required with NODE_ENV=production/,
       );
+      await expect(start(() => LockInspectorModule.forRoot({ guard: [] }))).rejects.toThrow(/a guard is required/);
       const useFactory = () => ({});
       await expect(start(() => LockInspectorModule.forRootAsync({ useFactory }))).rejects.toThrow(
         /a guard is required/,
@@ -341,6 +435,16 @@ describe('LockInspectorModule', () => {
     } finally {
       process.env['NODE_ENV'] = before;
     }
+  });
+
+  it.each([
+    ['undefined in a list', [undefined]],
+    ['undefined beside another', [OperatorGuard, undefined]],
+    ['null', null],
+  ])('does not start with a guard that is missing, as after a circular import: %s', async (_, guard) => {
+    await expect(start(() => LockInspectorModule.forRoot({ guard: guard as never }))).rejects.toThrow(
+      /guard is (undefined|null), but must be a class/,
+    );
   });
 
   it('names the invalid option', async () => {
