@@ -1,7 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { storeFromUrl } from '../../lib/cli/store-from-url.js';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/owner-token.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
@@ -94,6 +96,15 @@ describe('the command line', () => {
     expect((await store.inspect('late'))?.label).toBe('shop-2:200');
   });
 
+  it('does not release a key that gained a holder after the prompt', async () => {
+    await take('joined', 'shop-1:100', 2);
+    const { status } = await run(['release', 'joined', '--url', url], async () => {
+      await take('joined', 'shop-2:200', 2);
+      return 'joined\n';
+    });
+    expect([status, (await store.inspect('joined'))?.holders?.length]).toEqual([1, 2]);
+  });
+
   it('shows every holder of a key, and the token that a holder sees', async () => {
     await take('pool:1', 'shop-1:100', 2);
     await take('pool:1', 'shop-2:200', 2);
@@ -108,6 +119,28 @@ describe('the command line', () => {
   it('escapes control characters in keys and holders', async () => {
     await take('raw:\u001b[2J\n', 'shop\n1');
     expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
+    expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe('"free:\\u001b[2J" is free.\n');
+  });
+
+  it('does not print the password of a URL that it refuses', async () => {
+    const { status, err } = await run(['list', '--url', 'consul://app:hunter2@host']);
+    expect([status, err]).toEqual([2, expect.not.stringContaining('hunter2')]);
+  });
+
+  it.each(['rediss', 'etcds'])('connects to %s:// with TLS', async (protocol) => {
+    const HANDSHAKE = 0x16;
+    const server = createServer().listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const remote = await storeFromUrl(`${protocol}://127.0.0.1:${(server.address() as AddressInfo).port}`, {
+      connectTimeout: '30s',
+    });
+    const opening = remote.open().catch(() => undefined);
+    const [socket] = (await once(server, 'connection')) as [Socket];
+    const [[firstByte]] = (await once(socket, 'data')) as [Buffer];
+    server.close();
+    socket.destroy();
+    await Promise.all([remote.close(), opening]);
+    expect(firstByte).toBe(HANDSHAKE);
   });
 
   it.each([
