@@ -26,6 +26,7 @@ import {
 import { executorOf, type Executor } from '../../../lib/sql/executor.js';
 import { examples, runnable, type Example } from '../../support/documentation.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
+import { postgresOwners } from '../../support/orms/owners.mjs';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { MysqlServer, SERVER_NAME } from '../../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
@@ -227,6 +228,34 @@ describe.each<Client>([
       expect(await bank.balance()).toBe(A.status === 'fulfilled' ? 7 : 100);
     }));
 
+  it('reports the true outcome of an update that races its own read and that of a later holder', () =>
+    everyInterleaving(async (run) => {
+      await bank.reset();
+      const { A } = await run(
+        (step) => account(stepwise(db, step), OLD).update({ balance: 7 }),
+        async (step) => {
+          for (const token of [OLD, NEW]) await step(() => account(other, token).read([]));
+        },
+      );
+      expect(await bank.balance()).toBe(A.status === 'fulfilled' ? 7 : 100);
+    }));
+
+  it('never reads a row that is inserted meanwhile without storing its token', () =>
+    everyInterleaving(async (run) => {
+      await execute('DELETE FROM account');
+      const { A } = await run(
+        (step) => account(stepwise(db, step), NEW).read(['balance']),
+        (step) => step(() => execute('INSERT INTO account (id, balance) VALUES (1, 100)')),
+      );
+      const isFenced = await account(other, OLD)
+        .read([])
+        .then(
+          () => false,
+          () => true,
+        );
+      expect(A).toEqual({ status: 'fulfilled', value: isFenced ? { balance: 100 } : undefined });
+    }));
+
   it('reports a missing row, and does not carry a token over to a re-created row', async () => {
     expect(await account(db, OLD, 2).read(['balance'])).toBeUndefined();
     await expect(account(db, OLD, 2).update({ balance: 7 })).rejects.toMatchObject(refusal(/does not exist/));
@@ -378,6 +407,35 @@ if (hasServer('postgres')) {
     await account(source, NEW).read([]);
     await source.manager.save(stale);
     expect(await source.query('SELECT fence FROM account')).toEqual([{ fence: String(token) }]);
+  });
+
+  describe('fencedRow() with read replicas', () => {
+    async function readsFromPrimary(db: unknown): Promise<void> {
+      await sqlBank(executor(await pgClient())).reset();
+      expect(await account(db as SqlClient, OLD).read(['balance'])).toEqual({ balance: 100 });
+    }
+
+    it.each(['a Drizzle database with replicas', 'a Sequelize with a replica'])(
+      'uses the primary of %s',
+      async (name) => readsFromPrimary(closing(await postgresOwners[name]!(postgresUrl), 'close').pool),
+    );
+
+    it('uses the primary of a DataSource', async () => {
+      const slaves = [{ url: new URL('/template1', postgresUrl).href }];
+      await readsFromPrimary(
+        await typeorm({ type: 'postgres', replication: { master: { url: postgresUrl }, slaves } }),
+      );
+    });
+  });
+
+  it('fencedRow() does not report an update as written that a trigger has dropped', async () => {
+    const db = await pgClient();
+    await db.query(`CREATE TABLE frozen (id int, balance int, fence bigint); INSERT INTO frozen VALUES (1, 100);
+      CREATE FUNCTION ignore() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+      CREATE TRIGGER ignore BEFORE UPDATE OF balance ON frozen FOR EACH ROW EXECUTE FUNCTION ignore()`);
+    const row = fencedRow(db, OLD, { table: 'frozen', where: { id: 1 } });
+    await row.read([]);
+    await expect(row.update({ balance: 7 })).rejects.toMatchObject(refusal(/triggers and policies/));
   });
 
   it('fencedRow() quotes a schema, reserved words and a custom fence column', async () => {

@@ -34,7 +34,7 @@ async function ofMikroOrm(MikroORM, options) {
 function withReplication(dialect, url) {
   const { hostname: host, port, username, password, pathname } = new URL(url);
   const replication = { write: { host, port, username, password }, read: [NOWHERE] };
-  return ofSequelize(new Sequelize({ dialect, ...NOWHERE, database: pathname.slice(1), replication }));
+  return ofSequelize(new Sequelize({ dialect, ...NOWHERE, database: pathname.slice(1), replication, logging: false }));
 }
 
 export const postgresOwners = {

@@ -44,6 +44,10 @@ describe('fencedRow()', () => {
     ['an update of the fence', () => row().update({ FENCE: 0 }), /is the fence column/],
   ]);
 
+  it.each(['`', '"', "'", '?', '\\', '\0'])('refuses %j in a name, where it could alter the statement', (character) => {
+    expect(() => row({ where: { [`a${character}b`]: 1 } })).toThrow('must be an unquoted name');
+  });
+
   it.each([
     [null, []],
     [1, { rows: [] }],
@@ -80,6 +84,7 @@ describe('fencingHeaders() and fencingFrom()', () => {
       /"fencing-token" is \['7', '8'\]|a single string/,
     ],
     ['no number', { 'fencing-token': '1e9', 'fencing-key': 'k' }, /"fencing-token" is '1e9'.*decimal/],
+    ['0', { 'fencing-token': '0', 'fencing-key': 'k' }, /"fencing-token" is '0'/],
     ['a number that is too large', { 'fencing-token': String(2n ** 63n), 'fencing-key': 'k' }, /below 2\^63/],
     ['bad encoding', { 'fencing-token': '7', 'fencing-key': '%zz' }, /percent-encoded/],
   ])('refuse %s', (_, headers, message) => {
@@ -103,6 +108,7 @@ describe('fencedKey()', () => {
     ['a retain of 0', () => fencedKey(client, 7n, 'k', { retain: 0 }), /retain is 0/],
     ['no command', () => key.write(undefined as never), /is undefined/],
     ['a read that writes', () => key.read('SET', 1), /is 'SET', but must be one of/],
+    ['a read that also deletes', () => key.read('GETDEL'), /is 'GETDEL', but must be one of/],
     ['NaN', () => key.write('SET', NaN), /an argument of SET is NaN/],
   ]);
 });
