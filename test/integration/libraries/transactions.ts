@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import type { EntityManager } from '@mikro-orm/postgresql';
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
@@ -356,6 +357,22 @@ export function abandonedCalls(
       }
     },
   );
+
+  // After rollback(), an EntityManager runs statements on the pool.
+  if (name.includes('MikroORM'))
+    it('does not let a callback that outlives its transaction overwrite the record of the next one', async () => {
+      const [key, callback] = [randomUUID(), new Gate()];
+      const once = (result: string) => library().transaction((tx) => onceInTransaction(tx, key, () => result));
+      const em = (library().db as EntityManager).fork();
+      await em.begin();
+      const abandoned = onceInTransaction(em, key, () => callback.pass().then(() => 'rolled back'));
+      await Promise.race([callback.reached, abandoned]);
+      await em.rollback();
+      await once('paid');
+      callback.open();
+      await Promise.allSettled([abandoned]);
+      expect(await once('again')).toEqual({ first: false, result: 'paid' });
+    });
 
   // Only the calls through a driver's connection queue behind those of its previous transaction.
   if (/^(pg|mysql2)/.test(name))

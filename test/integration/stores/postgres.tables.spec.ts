@@ -104,6 +104,22 @@ it('the default privileges of the server open other objects to anon', async () =
   expect((await objects()).map(({ open }) => open)).toEqual([true, true]);
 });
 
+it("lockInTransaction() checks each schema's table for row-level security, also one that was missing before", async () => {
+  const tx = await connect('migrator');
+  cleanUps.push(() => tx.end());
+  async function lockIn(schema: string): Promise<void> {
+    await tx.query('BEGIN');
+    await lockInTransaction(tx, 'key', { table, schema, mode: 'row' }).finally(() => tx.query('ROLLBACK'));
+  }
+  const [sound, secured] = [`${table}_sound`, `${table}_secured`];
+  await runSchema({ feature: 'transaction', schema: sound });
+  await lockIn(sound);
+  await expect(lockIn(secured)).rejects.toThrow('postgresSchema({');
+  await runSchema({ feature: 'transaction', schema: secured });
+  await migrate(`ALTER TABLE ${secured}.${table} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`);
+  await expect(lockIn(secured)).rejects.toThrow('DISABLE ROW LEVEL SECURITY');
+});
+
 describe.each(FEATURES)('%j', (variant) => {
   it('works for a role without CREATE after psql has run the command that its error advises', async () => {
     const names = { schema: `${table}_schema` };

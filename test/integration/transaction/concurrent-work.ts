@@ -5,6 +5,7 @@ import { LockContendedError, LockErrorCode } from '../../../lib/core/errors/inde
 import {
   lockInTransaction,
   onceInTransaction,
+  type SqlAdapter,
   type SqlClient,
   type TransactionLockOptions,
 } from '../../../lib/transaction/index.js';
@@ -138,4 +139,43 @@ export function abandonedWork(connect: () => Promise<Connection>): void {
     await Promise.all([mine.sql('COMMIT'), other.sql('COMMIT')]);
     expect(continued).toEqual([]);
   });
+}
+
+/** Defines the test of a call between whose statements the application ends the transaction, or a part of it. */
+export function interruptedWork(dialect: SqlAdapter['dialect'], { connect, modes }: Omit<Database, 'runs'>): void {
+  const interruptions = [['COMMIT'], ['ROLLBACK', 'BEGIN'], ['ROLLBACK TO SAVEPOINT mine']];
+
+  it.each(modes.flatMap((mode) => interruptions.map((statements) => [mode, statements] as const)))(
+    'lockInTransaction() in mode %s holds its key or fails, wherever %j interrupts it',
+    async (mode, statements) => {
+      const [mine, other] = [await connect(), await connect()];
+      let queue: Promise<unknown> = Promise.resolve();
+      let untilInterruption = Infinity;
+      function query(text: string) {
+        if (untilInterruption-- === 0) for (const each of statements) queue = queue.then(() => mine.sql(each));
+        const rows = queue.then(() => mine.sql(text));
+        queue = rows.catch(() => undefined);
+        return rows;
+      }
+      const tx: SqlAdapter = { dialect, query, execute: (text) => query(text).then(() => 0) };
+
+      // The last round has no interruption.
+      for (let position = 0, isLast = false; !isLast; position += 1) {
+        const key = randomUUID();
+        for (const { sql } of [other, mine]) await sql('BEGIN');
+        untilInterruption = Infinity;
+        await lockInTransaction(tx, `${key}:earlier`, { mode });
+        await mine.sql('SAVEPOINT mine');
+        untilInterruption = position;
+        const lock = await lockInTransaction(tx, key, { mode }).catch(() => undefined);
+        isLast = untilInterruption >= 0;
+        try {
+          if (lock || isLast)
+            await expect(lockInTransaction(other.tx(), key, { mode, wait: 0 })).rejects.toThrow(LockContendedError);
+        } finally {
+          for (const { sql } of [other, mine]) await sql('ROLLBACK');
+        }
+      }
+    },
+  );
 }

@@ -15,8 +15,9 @@ import { LIBRARIES } from '../../support/orms/libraries.mjs';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
 import { Gate } from '../../support/time.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { abandonedWork, concurrentWork, type Connection } from './concurrent-work.js';
+import { abandonedWork, concurrentWork, interruptedWork, type Connection } from './concurrent-work.js';
 import { acrossProcesses } from './processes.js';
+import { onceRecords } from './records.js';
 
 let server: Awaited<ReturnType<typeof sharedMysql>>;
 const connections: mysql.Connection[] = [];
@@ -338,6 +339,19 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('DROP TABLE tx_isam, tx_isam_fence, tx_memory, tx_memory_fence');
   });
 
+  it('refuses a reader that only innodb_read_only marks, as on Aurora', async () => {
+    const reader = await MysqlServer.start({ args: ['--innodb-read-only'] });
+    try {
+      const tx = await connect(reader.url);
+      await tx.query('START TRANSACTION');
+      await expect(lockInTransaction(tx, 'k')).rejects.toMatchObject({
+        detail: expect.stringContaining('connect to the primary'),
+      });
+    } finally {
+      await reader.stop();
+    }
+  });
+
   it.each(['', 'ANSI', ...(onMysql ? [] : ['ORACLE', 'NO_TABLE_OPTIONS', 'EMPTY_STRING_IS_NULL'])])(
     "checks the engine under the SQL mode '%s', and keeps that mode",
     async (mode) => {
@@ -657,6 +671,8 @@ async function connection(): Promise<Connection> {
 // On MySQL, every contended call takes a second.
 concurrentWork(`on ${SERVER_NAME}`, { connect: connection, modes: ['row'], runs: onMysql ? 15 : 100 });
 abandonedWork(connection);
+interruptedWork('mysql', { connect: connection, modes: ['row'] });
+onceRecords('mysql', connection);
 
 acrossProcesses('row', {
   url: () => server.url,

@@ -1,8 +1,9 @@
-import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { LockContendedError } from '../../../lib/index.js';
 import { sqliteSchema } from '../../../lib/stores/sql/sqlite/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 
@@ -46,6 +47,13 @@ it('runs the callback once per key in an SQLite transaction, and again after a r
   );
 });
 
+it('refuses a synchronous transaction, which commits before the callback could run', async () => {
+  const callback = jest.fn();
+  const [call] = first.transaction(() => [onceInTransaction(first, 'synchronous', callback)])();
+  await expect(call).rejects.toThrow('no transaction open');
+  expect(callback).not.toHaveBeenCalled();
+});
+
 describe('within one transaction', () => {
   beforeEach(() => void first.exec('BEGIN IMMEDIATE'));
   afterEach(() => void first.exec('ROLLBACK'));
@@ -68,6 +76,24 @@ describe('within one transaction', () => {
       onceInTransaction(first, 'b', () => 1),
     ];
     expect(await Promise.allSettled(calls)).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }]);
+  });
+
+  it('rejects the calls that are queued behind contention, because they would not notice a rollback', async () => {
+    const calls = [
+      onceInTransaction(first, 'a', () => Promise.reject(new LockContendedError({ key: 'stock', waited: 0 }))),
+      onceInTransaction(first, 'b', () => 1),
+    ];
+    expect(await Promise.allSettled(calls)).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }]);
+  });
+
+  it('replays a result until retain has passed', async () => {
+    using now = jest.spyOn(Date, 'now');
+    const results = [];
+    for (const minutes of [0, 59, 61]) {
+      now.mockReturnValue(minutes * 60_000);
+      results.push((await onceInTransaction(first, 'k', { retain: '1h' }, () => minutes)).result);
+    }
+    expect(results).toEqual([0, 0, 61]);
   });
 
   it('runs a nested call with another key', async () => {

@@ -16,8 +16,9 @@ import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
-import { abandonedWork, concurrentWork, type Connection } from './concurrent-work.js';
+import { abandonedWork, concurrentWork, interruptedWork, type Connection } from './concurrent-work.js';
 import { acrossProcesses } from './processes.js';
+import { onceRecords } from './records.js';
 
 let server: Awaited<ReturnType<typeof sharedPostgres>>;
 const clients: pg.Client[] = [];
@@ -92,6 +93,8 @@ const modes = ['advisory', 'row'] as const;
 concurrentWork('through one client', { connect: connection, modes, runs: 100 });
 concurrentWork('through an adapter for each call', { connect: () => connection(adapterOf), modes, runs: 100 });
 abandonedWork(connection);
+interruptedWork('postgres', { connect: connection, modes });
+onceRecords('postgres', connection);
 
 describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
   it.each([

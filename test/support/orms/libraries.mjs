@@ -344,7 +344,8 @@ export const LIBRARIES = {
     Kysely: onKysely(MysqlDialect, (address) => ({ pool: mysqlPool(address) })),
     MikroORM: onMikroOrm(MikroOnMysql),
     'MikroORM on mariadb': onMikroOrm(MikroOnMariadb),
-    Sequelize: onSequelize('mysql'),
+    // A common setting. After a deadlock, it would repeat a statement outside its transaction.
+    Sequelize: onSequelize('mysql', Sequelize, () => ({ retry: { max: 3, match: [/Deadlock/] } })),
     'Sequelize on mariadb': onSequelize('mariadb'),
   },
   // Sequelize 6 is missing: it needs the package sqlite3, which would be compiled for these tests alone.

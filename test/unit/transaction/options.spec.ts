@@ -39,6 +39,11 @@ describe('the arguments of lockInTransaction', () => {
     });
   });
 
+  it.each(['"', "'", '\\', '$lock$', '\0'])('refuses %j in a name, where it could end a quotation', async (text) => {
+    await expect(lock(tx, 'k', { schema: `a${text}b` })).rejects.toThrow('must be the name of one schema');
+    await expect(lock(tx, 'k', { table: `a${text}b` })).rejects.toThrow('must be a plain identifier');
+  });
+
   it('refuses advisory locks on MySQL, and says why', async () => {
     await expect(lock({ ...tx, dialect: 'mysql' }, 'k', { mode: 'advisory' })).rejects.toMatchObject({
       code: LockErrorCode.Options,
