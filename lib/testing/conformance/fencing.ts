@@ -35,6 +35,15 @@ export function fencing(suite: ConformanceSuite): void {
       assertIncreasing(holds);
     });
 
+    if (expiry === 'lease') {
+      test('an owner that retries after its lease has expired gets a larger token', async (context, key, a, b) => {
+        const first = await context.expire(a, await context.take(a, key));
+        const between = await context.take(b, key);
+        await between.release();
+        assertIncreasing([first, between, await context.take(a, key, { owner: first.owner })]);
+      });
+    }
+
     test('a hand-off through the queue gives a larger token', async (context, key, a, b, c) => {
       const first = await context.take(a, key);
       const holds = [first];

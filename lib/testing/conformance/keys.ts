@@ -53,6 +53,16 @@ export function keys(suite: ConformanceSuite): void {
       });
     }
 
+    test('a key and a label that look like syntax are reported as they were given', async (context, unique, a, b) => {
+      for (const label of ['$$NOW', "x\n', '"]) {
+        const key = `${label}${unique}`;
+        const hold = await context.take(a, key, { label });
+        assertHolder(await b.inspect(key), hold.owner, label);
+        if (suite.lists) assert.equal((await b.list?.({ prefix: key, limit: 1 }))?.[0]?.key, key);
+        assert.equal(await hold.release(), true);
+      }
+    });
+
     test('a waiter for a key of any form is woken', async (context, _key, a, b) => {
       for (const key of ['ключ 🔑', LONG, 'a:b{c}%d', "x'\\ *", 'a\u0000b\n']) {
         const hold = await context.take(a, key);

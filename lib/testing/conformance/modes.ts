@@ -30,6 +30,15 @@ function shared(suite: ConformanceSuite): void {
       assert.equal(await a.inspect(key), undefined);
     });
 
+    test('a holder that leaves while another joins leaves no hold behind', async (context, key, a, b) => {
+      for (let round = 0; round < 5; round += 1) {
+        const first = await context.take(a, key, { mode: SHARED });
+        const [second, released] = await Promise.all([context.take(b, key, { mode: SHARED }), first.release()]);
+        assert.deepEqual([released, await second.release()], [true, true]);
+        assert.equal(await context.isTaken(a, key), false);
+      }
+    });
+
     test('an exclusive waiter is served before later shared requests', async (context, key, a, b, c) => {
       const reader = await context.take(a, key, { mode: SHARED });
       const writer = await context.queue(b, key);

@@ -155,7 +155,8 @@ export function recordConformance(
     });
 
     test('keys are compared exactly and may be long, and the ttl may be a month', async (a, _b, key) => {
-      const keys = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(500)].map((end) => key + end);
+      const long = ['漢'.repeat(500), `${'x'.repeat(1_000)}a`, `${'x'.repeat(1_000)}b`];
+      const keys = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', ...long].map((end) => key + end);
       for (const each of keys) assert.equal((await a.acquire(each, 'one', 'f', MONTH)).state, 'acquired', each);
       for (const each of keys) assert.equal(await a.complete(each, 'one', each, MONTH), true);
     });
