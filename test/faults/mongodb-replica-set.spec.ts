@@ -47,6 +47,13 @@ test.each<[string, (url: string) => MongodbOptions]>([
   expect(await store.inspect(unconfirmed.key)).toMatchObject({ owner: unconfirmed.owner });
 });
 
+test('the driver does not retry a write by itself, even if url says so', async () => {
+  const store = await opened(mongodbStore({ url: `${set.url}&retryWrites=true` }));
+  const data = { failCommands: ['findAndModify'], closeConnection: true };
+  await (await set.primary()).command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
+  await expect(store.acquire(request(randomUUID()))).rejects.toMatchObject({ retryable: true, unsent: false });
+});
+
 test('a store starts while a secondary is frozen, even if it has to index existing documents', async () => {
   const collection = randomUUID();
   await (await set.primary()).command({ insert: collection, documents: [{}], writeConcern: { w: 3 } }, 'locks');

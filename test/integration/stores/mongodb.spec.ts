@@ -3,8 +3,10 @@ import { randomUUID } from 'node:crypto';
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { MongoClient, type Document } from 'mongodb';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
+import type { AcquireRequest, LockStore } from '../../../lib/core/contract/index.js';
 import { createLockService } from '../../../lib/index.js';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
+import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
@@ -88,6 +90,54 @@ describe('an acquisition that arrives after its timeout', () => {
     expect(await store.release(key, 'late')).toBe(retries);
     await arrive();
     expect(await store.acquire(key, 'next', 'fingerprint', NEVER)).toEqual({ state: 'acquired' });
+  });
+});
+
+describe('an acquisition whose connection breaks', () => {
+  /** Breaks the connection of the acquisition of `call`, and returns the function that lets it arrive. */
+  async function broken(call: () => Promise<unknown>): Promise<() => Promise<void>> {
+    const [held, failed] = [proxy.delayNextRequest((bytes) => bytes.includes('findAndModify')), failureOf(call())];
+    await held;
+    proxy.cut({ refuse: false });
+    expect(await failed).toMatchObject({ code: 'LOCK_STORE', unsent: false });
+    return held;
+  }
+
+  /** Retries, as the engine does. */
+  const abandon = (store: LockStore, { key, owner }: AcquireRequest) =>
+    until(() => succeeds(store.abandon(key, owner)));
+
+  it('takes nothing after the clean-up, even if that had to be retried', async () => {
+    const [store, late] = [await locks(), request(randomUUID())];
+    const arrive = await broken(() => store.acquire(late));
+    const lost = proxy.delayNextRequest((bytes) => bytes.includes('cancelled'));
+    await Promise.all([abandon(store, late), lost.then(() => proxy.cut({ refuse: false }))]);
+    await arrive();
+    expect(await store.inspect(late.key)).toBeUndefined();
+  });
+
+  it('takes nothing after the clean-up, however many others were cancelled before it, and one after it', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    await (await take(store, key)).release();
+    const cancelled = Array.from({ length: 1_000 }, () => randomUUID());
+    await database.collection('distributed_lock').updateOne({ key }, { $set: { cancelled } });
+    const arrivals = [];
+    for (const late of [request(key), request(key)]) {
+      arrivals.push(await broken(() => store.acquire(late)));
+      await abandon(store, late);
+    }
+    for (const arrive of arrivals) await arrive();
+    expect(await store.inspect(key)).toBeUndefined();
+  });
+
+  it('does not bring forward the sweep of the record that it asked for', async () => {
+    const [store, key] = [await records(), randomUUID()];
+    await store.acquire(key, 'first', 'fingerprint', NEVER);
+    await store.complete(key, 'first', 'paid', 100 * NEVER);
+    await broken(() => store.acquire(key, 'duplicate', 'fingerprint', NEVER));
+    await until(() => succeeds(store.release(key, 'duplicate')));
+    const { sweepAt, expiresAt } = (await database.collection('idempotency_record').findOne({ key }))!;
+    expect(Number(sweepAt)).toBeGreaterThan(Number(expiresAt));
   });
 });
 
@@ -208,13 +258,29 @@ describe('documents', () => {
     const held = await take(store, 'held');
     await store.renew!([{ hold: held, ttl: 100 * NEVER }]);
     await (await take(store, 'released')).release();
-    await store.transfer!({ ...request('unknown'), from: newOwner() });
+    for (const key of ['unknown', 'held']) await store.transfer!({ ...request(key), from: newOwner() });
     await store.abandon('never acquired', newOwner());
     await recordStore.acquire('completed', 'owner', '', 1_000);
     await recordStore.complete('completed', 'owner', 1, 100 * NEVER);
     const documents = await database.collection(collection).find().toArray();
     expect(documents).toHaveLength(4);
     for (const { sweepAt, expiresAt } of documents) expect(Number(sweepAt)).toBeGreaterThan(Number(expiresAt ?? 0));
+  });
+
+  it('outlast a release by minutes, and with them the last token and the cancelled acquisitions', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    await (await take(store, key)).release();
+    const { sweepAt, acquiredAt } = (await database.collection('distributed_lock').findOne({ key }))!;
+    expect(sweepAt - acquiredAt).toBeGreaterThan(5 * 60_000);
+  });
+
+  it('change in more than their times at each renewal, because a deposed primary confirms a write without effect', async () => {
+    const [store, key] = [await locks(), randomUUID()];
+    const read = () =>
+      database.collection('distributed_lock').findOne({ key }, { projection: { expiresAt: 0, sweepAt: 0 } });
+    const [hold, before] = [await take(store, key), await read()];
+    await store.renew!([{ hold, ttl: NEVER }]);
+    expect(await read()).not.toEqual(before);
   });
 
   it('of locks and records can share a collection, whatever its collation', async () => {
@@ -226,6 +292,12 @@ describe('documents', () => {
       expect(await recordStore.acquire(key, newOwner(), '', NEVER)).toEqual({ state: 'acquired' });
     }
     expect(await store.list!({ prefix: 'order', limit: 10 })).toMatchObject([{ key: 'order' }]);
+  });
+
+  it('keep a fingerprint that looks like an expression', async () => {
+    const [store, key] = [await records(), randomUUID()];
+    await store.acquire(key, 'first', '$owner', NEVER);
+    expect(await store.acquire(key, 'second', '', NEVER)).toEqual({ state: 'in-flight', fingerprint: '$owner' });
   });
 });
 
@@ -264,6 +336,16 @@ describe.each([
     });
     cleanUps.push(() => proxy.heal());
     await expect(open()).rejects.toMatchObject(refusal(/is older than MongoDB 5.0/));
+  });
+
+  it('refuses a server that accepts an update pipeline, but does not apply it', async () => {
+    // Changes every reply, and drops none.
+    void proxy.dropNextReply((reply) => {
+      if (reply.includes('revision')) reply.write('x', reply.indexOf('revision'));
+      return false;
+    });
+    cleanUps.push(() => proxy.heal());
+    await expect(open()).rejects.toMatchObject(refusal(/has not applied an update pipeline/));
   });
 
   it('names a wrong password and a missing role, but no password', async () => {
