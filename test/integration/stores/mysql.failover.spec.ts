@@ -1,6 +1,6 @@
 import { afterAll, describe, expect, it } from '@jest/globals';
 import mysql, { type Pool } from 'mysql2/promise';
-import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
+import { SHARED, type LockStore, type RecordStore, type StoreHold } from '../../../lib/core/contract/index.js';
 import { mysqlRecords, mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
@@ -50,6 +50,13 @@ async function renew(store: LockStore, hold: StoreHold): Promise<string | undefi
 async function connectToPrimary(): Promise<mysql.Connection> {
   const connection = await mysql.createConnection(servers.primary.url);
   cleanups.push(() => connection.destroy());
+  return connection;
+}
+
+async function lockRowOf(key: string): Promise<mysql.Connection> {
+  const connection = await connectToPrimary();
+  await connection.query('START TRANSACTION');
+  await connection.query('SELECT 1 FROM distributed_lock WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);
   return connection;
 }
 
@@ -111,6 +118,93 @@ describe.each(USERS)('after a switchover, as %s', (user) => {
 
     expect(await records.complete(key, owner, 'response', HOUR)).toBe(true);
     expect(await others.acquire(key, newOwner(), 'request', HOUR)).toMatchObject({ response: 'response' });
+  });
+});
+
+describe('a privileged user, whom the demoted primary would still let write,', () => {
+  /** A stall of the switchover must not end a connection to the old primary. */
+  const PATIENT = { connection: urlOf('root'), commandTimeout: HOUR };
+
+  async function openRecords(): Promise<RecordStore> {
+    const records = mysqlRecords({ ...TIMEOUTS, ...PATIENT });
+    cleanups.push(() => records.close());
+    await records.open();
+    return records;
+  }
+
+  /** Holds back all traffic from the next reply that has a column, until the proxy is healed. */
+  function pauseAtReply(column: string): Promise<void> {
+    cleanups.push(() => servers.proxy.heal());
+    return new Promise((resolve) => {
+      void servers.proxy.dropNextReply((reply) => {
+        if (reply.includes(column)) {
+          servers.proxy.blackHole();
+          resolve();
+        }
+        return false;
+      });
+    });
+  }
+
+  it('transfers and removes locks on the new primary', async () => {
+    const changes: Record<string, (store: LockStore, hold: StoreHold) => Promise<unknown>> = {
+      transfer: (store, { key, owner }) => store.transfer!({ ...request(key), from: owner }),
+      release: (_, hold) => hold.release(),
+      forceRelease: (store, { key }) => store.forceRelease(key),
+      abandon: (store, { key, owner }) => store.abandon(key, owner),
+    };
+    // A store for each change, because the first one makes a store drop all of its connections to the old primary.
+    const cases = [];
+    for (const [name, change] of Object.entries(changes)) {
+      const store = await open(PATIENT);
+      cases.push({ name, change, store, hold: await take(store, newKey(), { ttl: HOUR }) });
+    }
+    await servers.switchover();
+
+    const observer = await open({});
+    const missed = [];
+    for (const { name, change, store, hold } of cases) {
+      await change(store, hold);
+      if ((await observer.inspect(hold.key))?.owner === hold.owner) missed.push(name);
+    }
+    expect(missed).toEqual([]);
+  });
+
+  it('reads locks and records from the new primary', async () => {
+    const [inspector, reader, records, key] = [await open(PATIENT), await open(PATIENT), await openRecords(), newKey()];
+    await servers.stopReplication();
+    await take(reader, key, { ttl: HOUR });
+    await records.acquire(key, newOwner(), 'request', HOUR);
+    await servers.switchover();
+
+    expect(await inspector.inspect(key)).toBeUndefined();
+    expect(await reader.acquire(request(key, { mode: SHARED }))).toMatchObject({ acquired: true });
+    expect(await records.acquire(key, newOwner(), 'request', HOUR)).toEqual({ state: 'acquired' });
+  });
+
+  it('takes a record on the new primary if the switchover comes between its statements', async () => {
+    const [records, key] = [await openRecords(), newKey()];
+    const [paused, acquired] = [pauseAtReply('fingerprint'), records.acquire(key, newOwner(), 'request', HOUR)];
+    await paused;
+    await servers.switchover();
+    servers.proxy.heal();
+
+    expect(await acquired).toEqual({ state: 'acquired' });
+    expect(await (await openRecords()).acquire(key, newOwner(), 'request', HOUR)).toMatchObject({ state: 'in-flight' });
+  });
+
+  it('renews a row that was locked on the new primary if the switchover comes between its statements', async () => {
+    const store = await open(PATIENT);
+    const hold = await take(store, newKey(), { ttl: HOUR / 2 });
+    const foreign = await lockRowOf(hold.key);
+    const [paused, outcome] = [pauseAtReply('renewed'), renew(store, hold)];
+    await paused;
+    await foreign.query('ROLLBACK');
+    await servers.switchover();
+    servers.proxy.heal();
+
+    expect(await outcome).toBe('renewed');
+    expect((await (await open({})).inspect(hold.key))?.remaining).toBeGreaterThan(HOUR / 2);
   });
 });
 
@@ -232,13 +326,6 @@ describe('the store', () => {
 });
 
 describe('while a foreign transaction has locked the row of one key', () => {
-  async function lockRowOf(key: string): Promise<mysql.Connection> {
-    const connection = await connectToPrimary();
-    await connection.query('START TRANSACTION');
-    await connection.query('SELECT 1 FROM distributed_lock WHERE id = UNHEX(SHA2(?, 256)) FOR UPDATE', [key]);
-    return connection;
-  }
-
   it('renews the other keys of a batch', async () => {
     const store = await open({});
     const holds = await Promise.all([1, 2, 3, 4].map(() => take(store, newKey(), { ttl: HOUR })));
@@ -258,6 +345,33 @@ describe('while a foreign transaction has locked the row of one key', () => {
     await foreign.query('ROLLBACK');
 
     expect(await outcomes).toEqual(['renewed', 'renewed']);
+  });
+
+  describe.each([
+    ['gives the key to another owner', "owner = 'other'"],
+    ['ends the lease', "expires_at = '2000-01-01'"],
+  ])('and %s', (_, change) => {
+    it.each([
+      ['a renewal', renew, 'lost'],
+      [
+        'a transfer',
+        (store: LockStore, { key, owner }: StoreHold) => store.transfer!({ ...request(key), from: owner }),
+        undefined,
+      ],
+    ])('refuses %s that has waited for that row', async (_, call, refusal) => {
+      const pool = userPool('app');
+      // At this level, a statement does not lock the rows that it only reads.
+      pool.pool.on('connection', (client) => client.query('SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED'));
+      const store = await open({ pool, commandTimeout: HOUR });
+      const hold = await take(store, newKey(), { ttl: HOUR });
+      const foreign = await lockRowOf(hold.key);
+      const outcome = call(store, hold);
+      await untilBlocked(foreign);
+      await foreign.query(`UPDATE distributed_lock SET ${change} WHERE id = UNHEX(SHA2(?, 256))`, [hold.key]);
+      await foreign.query('COMMIT');
+
+      expect(await outcome).toBe(refusal);
+    });
   });
 
   it('grants, queues for and sweeps other keys while an acquisition waits for that row', async () => {

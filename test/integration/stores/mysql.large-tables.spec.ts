@@ -33,8 +33,9 @@ const options = { ...TIMEOUTS, connection: server.url };
 const ID = "UNHEX(RPAD(LPAD(HEX(id * 20000), 8, '0'), 64, '0'))";
 const LIVE = 'UTC_TIMESTAMP() + INTERVAL 86400 + id SECOND';
 const EXPIRED = 'UTC_TIMESTAMP() - INTERVAL id SECOND';
-const LOCK = `${ID}, id, id, id, '', NULL, NOW()`;
-const RECORD = `${ID}, id, NULL, '', '1'`;
+const LOCK = `${ID}, id, id, id, '', NULL, '2000-01-01'`;
+// A third of the calls are in flight.
+const RECORD = `${ID}, id, IF(id % 3 = 0, id, NULL), '', '1'`;
 
 const fill = (table: string, values: string, rows = ROWS) =>
   admin.query(`INSERT INTO ${table} SELECT ${values} FROM account WHERE id <= ${rows}; ANALYZE TABLE ${table}`);
@@ -116,6 +117,15 @@ it.each([
     expect(await count('expires_at > UTC_TIMESTAMP() + INTERVAL 1 HOUR')).toBe(1_500);
   },
 );
+
+it('a sweep keeps the live tickets', async () => {
+  const table = 'queue';
+  const count = async (condition: string) => (await rowsOf(`SELECT 1 FROM ${table}_waiter WHERE ${condition}`)).length;
+  await admin.query(mysqlSchema({ table }).join(';'));
+  await fill(`${table}_waiter`, `id, ${ID}, id, 1, IF(id % 2 = 0, ${LIVE}, ${EXPIRED})`, 10);
+  await sweepAll(locks(mysqlStore({ ...options, table })), () => count('expires_at < UTC_TIMESTAMP()'));
+  expect(await count('TRUE')).toBe(5);
+});
 
 it('records refuse a read-only server at start-up, even for a privileged user', async () => {
   const store = mysqlRecords(options);

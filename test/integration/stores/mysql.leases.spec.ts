@@ -8,6 +8,8 @@ import mysql, { type Connection, type Pool } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
+import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
+import { MysqlClientPool } from '../../../lib/stores/sql/mysql/mysql-pool.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { compiled } from '../../support/compiled.js';
@@ -321,6 +323,20 @@ it('does not reuse a connection to a read-only server', async () => {
   // Either this call or the sweeper is the first to use the connection.
   await isFree(store).catch((error: unknown) => expect(error).toMatchObject({ retryable: true }));
   expect(await isFree(store)).toBe(true);
+});
+
+it('does not kill the connection that has the id of a timed-out one in a later run of the server', async () => {
+  const connections = new MysqlClientPool(readMysqlOptions({ ...TIMEOUTS, connection: backend.url }));
+  const other = (await mysql.createConnection(backend.directUrl)).on('error', () => undefined);
+  ends.push(
+    () => connections.close(),
+    () => other.destroy(),
+  );
+  const connection = await connections.connect(TIMEOUTS.connectTimeout);
+  connection.session = { id: other.threadId, epoch: 'an earlier run' };
+  await expect(connection.query('SELECT SLEEP(3)', [], 20)).rejects.toThrow('did not reply');
+  await connections.terminated();
+  expect(await sessions()).toContain(other.threadId);
 });
 
 it('sweeps the rows of crashed holders, and keeps live rows', async () => {

@@ -51,6 +51,19 @@ it('replaces a connection after a timeout, although its socket and the idle coun
   await pool.close();
 });
 
+it.each([
+  ['a direct connection', 1, { id: 1, epoch: '1' }],
+  ['a proxy with its own connection ids', 2, undefined],
+])('can kill a session only if it has the id from the handshake: %s', async (_, threadId, session) => {
+  const template = new Pool().on('connection', (client: Client) => Object.assign(client, { threadId }));
+  const pool = new MysqlClientPool(readMysqlOptions({ pool: template }));
+  const connection = await pool.connect(20_000);
+
+  expect(connection.session).toEqual(session);
+  connection.release();
+  await pool.close();
+});
+
 it('refuses a pool whose settings cannot be read, and names the tested version', () => {
   const pool = Object.assign(mysql.createPool({}), { config: {} });
 
