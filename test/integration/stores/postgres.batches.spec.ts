@@ -1,12 +1,12 @@
-import { afterAll, afterEach, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
 import pg from 'pg';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
-import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
+import { postgresRecords, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
-import { HOUR, untilQueued } from './sql-fixture.js';
+import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 const ends: (() => unknown)[] = [];
@@ -169,6 +169,71 @@ it('releases the other keys of a batch while one row is locked', async () => {
   expect(await late).toBe(true);
 });
 
+describe('a row that changes hands after a statement has read it', () => {
+  /** Returns the options of a new table, and of a role that does not bypass row-level security. */
+  async function restricted() {
+    const table = `gated_${(count += 1)}`;
+    await backend.query(`CREATE ROLE ${table}; GRANT CREATE ON SCHEMA public TO ${table}`);
+    return { table, connection: { connectionString: backend.url, options: `-c role=${table}` } };
+  }
+
+  /** Pauses `statement` when it reads the row of the key 'taken', which is before it locks that row. */
+  async function interrupted<T>(table: string, statement: () => Promise<T>, takeOver: () => Promise<unknown>) {
+    await backend.query(`
+      ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+      CREATE POLICY pause ON ${table} USING (pg_advisory_xact_lock_shared(hashtext(id::text)) IS NOT NULL)`);
+    const resume = await block('SELECT pg_advisory_xact_lock(hashtext($1::bytea::text))', 'taken');
+    const result = statement();
+    await until(async () => (await backend.query('SELECT FROM pg_locks WHERE NOT granted')).length > 0);
+    await takeOver();
+    await resume();
+    return result;
+  }
+
+  it.each([
+    ['release', (_: LockStore, holds: StoreHold[]) => releaseAll(holds), true],
+    [
+      'renewal',
+      (store: LockStore, holds: StoreHold[]) => store.renew!(holds.map((hold) => ({ hold, ttl: 60_000 }))),
+      'renewed',
+    ],
+  ])('is not changed by the batched %s of its former owner', async (_, change, success) => {
+    const options = await restricted();
+    const [store, other] = [await open(options), await open({ table: options.table })];
+    const holds = await takeAll(store, [...newKeys(2), 'taken']);
+    const next = { ...request('taken', { ttl: HOUR }), from: holds[2]!.owner };
+
+    const outcomes = await interrupted<unknown[]>(
+      options.table,
+      () => change(store, holds),
+      () => other.transfer!(next),
+    );
+
+    expect(outcomes.map((outcome) => outcome === success)).toEqual([true, true, false]);
+    expect((await other.inspect('taken'))?.remaining).toBeGreaterThan(HOUR / 2);
+  });
+
+  it('is not swept', async () => {
+    const { table, connection } = await restricted();
+    const records = postgresRecords({ ...TIMEOUTS, connection, table });
+    ends.push(() => records.close());
+    await records.open();
+    await backend.query(`INSERT INTO ${table} (id, key, fingerprint, expires_at)
+      VALUES (sha256('taken'), 'taken', '', '2000-01-01'), (sha256('expired'), 'expired', '', '2000-01-01')`);
+    const keys = async () => (await backend.query(`SELECT key FROM ${table}`)).map((row) => String(row['key']));
+
+    await interrupted(
+      table,
+      // The first call starts a sweep.
+      () => records.acquire('other', 'owner', '', HOUR),
+      () => backend.query(`UPDATE ${table} SET expires_at = 'infinity' WHERE key = 'taken'`),
+    );
+
+    await until(async () => !(await keys()).includes('expired'));
+    expect(await keys()).toContain('taken');
+  });
+});
+
 it('fails only the key that the server refuses', async () => {
   const store = await open({ table: 'checked' });
   await backend.query("ALTER TABLE checked ADD CHECK (key <> 'bad')");
@@ -218,7 +283,7 @@ it('finds the grants of a batch whose reply was lost, or abandons them', async (
   const results = Promise.allSettled(requests.map((each) => store.acquire(each)));
   await dropped;
   backend.proxy.cut({ refuse: false });
-  expect((await results).slice(-2)).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }]);
+  expect((await results).slice(-2)).toMatchObject([{ reason: { unsent: false } }, { reason: { unsent: false } }]);
 
   // Connections that the cut has closed may fail a call each.
   await until(() => store.inspect(retried.key).then(Boolean, () => false));

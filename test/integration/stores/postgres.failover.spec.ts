@@ -131,6 +131,14 @@ describe('fencing tokens', () => {
     expect(rows.filter(({ token, last }) => BigInt(String(last)) < BigInt(String(token)))).toEqual([]);
   });
 
+  test('are not issued in a transaction that began before its server was demoted', async () => {
+    const table = newName();
+    await open({ table });
+    const tx = await begin();
+    await tx.query('SET default_transaction_read_only = on');
+    await expect(tx.query(`SELECT ${table}_next_token('${table}_fence')`)).rejects.toThrow('read-only server');
+  });
+
   if (hasServer('pgbouncer')) {
     test('increase after a failover behind PgBouncer, which keeps the connections of its clients', async () => {
       const bouncer = await PgBouncer.start({ target: cluster.url, mode: 'transaction' });
@@ -165,7 +173,9 @@ describe('the store', () => {
     const renew = (): unknown => store.renew?.(holds.map((hold) => ({ hold, ttl: HOUR })));
     const tx = await begin();
     await tx.query(`SELECT FROM ${table} WHERE key = 'blocked' FOR UPDATE`);
+    const { validUntil } = holds[0]!;
     expect(await renew()).toEqual(['unknown', 'renewed']);
+    expect(holds[0]!.validUntil).toBe(validUntil);
     await tx.query('COMMIT');
     expect(await renew()).toEqual(['renewed', 'renewed']);
   });

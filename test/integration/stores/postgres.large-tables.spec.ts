@@ -82,12 +82,13 @@ describe.each([
   {
     feature: 'locks',
     create: (table: string) => locks(postgresStore({ ...TIMEOUTS, connection: server.url, table })),
-    values: `${ID}, n, n, '', NULL, now()`,
+    values: `${ID}, n, n, '', NULL, '2000-01-01'`,
   },
   {
     feature: 'records',
     create: (table: string) => records(postgresRecords({ ...TIMEOUTS, connection: server.url, table })),
-    values: `${ID}, n, NULL, '', '1', false`,
+    // A third of the calls are in flight.
+    values: `${ID}, n, CASE WHEN n % 3 = 0 THEN n END, '', '1', false`,
   },
 ] as const)('the store for $feature', ({ feature, create, values }) => {
   it('sweeps a backlog, and keeps the live rows in it', async () => {
@@ -106,6 +107,21 @@ describe.each([
     await fill(`${table}_user`, ID, 1);
     await (await startAndUse(create(table))).close();
   });
+});
+
+it('a sweep keeps the live tickets', async () => {
+  const table = 'queue';
+  const count = (condition: string) => numberOf(`SELECT count(*) FROM ${table}_waiter WHERE ${condition}`);
+  await server.query(postgresSchema({ table }).join(';'));
+  await fill(
+    `${table}_waiter (id, owner, expires_at)`,
+    `${ID}, n, CASE WHEN n % 2 = 0 THEN ${LIVE} ELSE ${EXPIRED} END`,
+    10,
+  );
+  await sweepAll(locks(postgresStore({ ...TIMEOUTS, connection: server.url, table })), () =>
+    count('expires_at < now()'),
+  );
+  expect(await count('true')).toBe(5);
 });
 
 it('records are swept while calls keep every connection busy', async () => {

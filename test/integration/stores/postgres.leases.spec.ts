@@ -4,7 +4,12 @@ import pg from 'pg';
 import { modeOf } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { deleteUnlocked } from '../../../lib/sql/postgres-fragments.js';
-import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
+import {
+  postgresRecords,
+  postgresSchema,
+  postgresStore,
+  type PostgresStoreOptions,
+} from '../../../lib/stores/sql/postgres/index.js';
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { useCleanUps } from '../../support/clean-ups.js';
@@ -295,6 +300,16 @@ describe('a pool of one connection', () => {
       expect(rows).toEqual([{ free: 'true' }]);
     }
   });
+
+  test('does not terminate another session that has received the pid of one that timed out', async () => {
+    const [connections, other] = [clientPool(), pool({ max: 1 }).on('error', () => undefined)];
+    const pidOfOther = async () => (await other.query<{ id: number }>('SELECT pg_backend_pid() AS id')).rows[0]!.id;
+    const [connection, id] = [await connections.connect(TIMEOUTS.connectTimeout), await pidOfOther()];
+    connection.session = { ...connection.session!, id };
+    await expect(connection.query('SELECT pg_sleep(3)', [], 20)).rejects.toThrow('did not reply');
+    await connections.terminated();
+    expect(await pidOfOther()).toBe(id);
+  });
 });
 
 test('a refused caller learns who holds the key', async () => {
@@ -388,6 +403,15 @@ test('a statement that was rolled back in a deadlock is retried', async () => {
   // Sessions flush their statistics when they end.
   await store.close();
   await until(async () => (await deadlocks()) > before);
+});
+
+test('a record is retained for longer than a 32-bit number of milliseconds', async () => {
+  const records = postgresRecords({ ...TIMEOUTS, connection: url });
+  cleanUps.push(() => records.close());
+  await records.open();
+  await records.acquire('key', 'owner', '', HOUR);
+  await records.complete('key', 'owner', 1, 366 * 24 * HOUR);
+  expect(await backend.query("SELECT FROM idempotency_record WHERE expires_at > now() + '365 days'")).toHaveLength(1);
 });
 
 test('a sweep keeps to its limit when the statistics say that the table is empty', async () => {

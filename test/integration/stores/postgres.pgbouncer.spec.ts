@@ -45,6 +45,17 @@ test.each(['session', 'statement'] as const)('works with %s pooling', async (mod
   expect(await (await waiting).release()).toBe(true);
 });
 
+test('ignores a search_path that another client has left in a pooled session', async () => {
+  const pooler = await PgBouncer.start({ target: url, mode: 'transaction', poolSize: 1 });
+  cleanUps.push(() => pooler.stop());
+  const other = new pg.Client(pooler.url);
+  await other.connect();
+  await other.query('CREATE SCHEMA tenant; SET search_path = tenant').finally(() => other.end());
+  const [pooled, direct, key] = [await engine({ connection: pooler.url }), await engine({ connection: url }), newKey()];
+  await direct.acquire(key);
+  await expect(pooled.acquire(key, { wait: 0 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
+});
+
 /** Returns the channels, prepared statements, settings and advisory locks of all sessions of a transaction pooler. */
 async function sessionState(connection: string, poolSize: number): Promise<unknown[]> {
   const clients = Array.from({ length: poolSize }, () => new pg.Client(connection));

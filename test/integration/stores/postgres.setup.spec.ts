@@ -170,6 +170,15 @@ test('a schema in the search_path may have a dot in its name', async () => {
   expect(await schemasWith(table)).toEqual([`"${schema}"`]);
 });
 
+test('a schema in the search_path whose name could end a quoted string is refused', async () => {
+  const { connection } = await newRole(`search_path = "${await newSchema("it's")}"`);
+  await backend.query(`GRANT ALL ON SCHEMA "it's" TO PUBLIC`);
+  expect(await failure({ connection })).toMatchObject({
+    code: LockErrorCode.Options,
+    message: expect.stringContaining('not a plain identifier'),
+  });
+});
+
 test('the schema option accepts any name that the search_path does', async () => {
   const [schema, table] = [await newSchema('b5d63f44-9304 é'), newName('lock')];
   const locks = await engine({ schema, table, connection: backend.directUrl });

@@ -3,9 +3,11 @@ import pg from 'pg';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { failureOf } from '../../support/failure.js';
 import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
@@ -175,6 +177,57 @@ it('does not execute a statement that has timed out when its table is unlocked',
   await unblock();
 
   expect(await store.inspect('late')).toBeUndefined();
+});
+
+describe('a clean-up takes effect after the statement of a broken connection', () => {
+  const owner = ownerToken();
+
+  /** @param row the values of an expired row, after its id */
+  async function expectCleanedUp(
+    proxy: TcpProxy,
+    table: string,
+    row: string,
+    acquire: () => Promise<unknown>,
+    cleanUp: () => Promise<unknown>,
+  ) {
+    const rows = async () => (await admin.query(`SELECT FROM ${table}`)).rowCount;
+    const unblock = await block(`INSERT INTO ${table} VALUES ($1, ${row})`, [keyHash('late')]);
+    const failed = failureOf(acquire());
+    await until(async () => (await sessions()).waiting === 1);
+    const isNotTerminated = proxy.delayNextRequest((bytes) => bytes.includes('pg_terminate_backend'));
+    proxy.cut({ refuse: false });
+    expect(await failed).toMatchObject({ unsent: false });
+    await isNotTerminated;
+
+    const cleanedUp = until(() => succeeds(cleanUp()));
+    // Leaves a clean-up that does not wait the time to overtake the statement.
+    await elapse(300);
+    await unblock();
+    await until(async () => (await rows()) === 1);
+    // The termination is retried on a new connection.
+    proxy.cut({ refuse: false });
+
+    await cleanedUp;
+    expect(await rows()).toBe(0);
+  }
+
+  it('for a lock', async () => {
+    const [table, proxy] = [newTable(), await startProxy()];
+    const store = postgresStore({ commandTimeout: HOUR, connection: urlOf(proxy.port), table });
+    await engineOn(store);
+    const acquire = () => take(store, 'late', { owner });
+    await expectCleanedUp(proxy, table, "'', '', '', NULL, now(), now()", acquire, () => store.abandon('late', owner));
+  });
+
+  it('for a record', async () => {
+    const [table, proxy] = [newTable(), await startProxy()];
+    const records = postgresRecords({ commandTimeout: HOUR, connection: urlOf(proxy.port), table });
+    await recordCalls(records);
+    const acquire = () => records.acquire('late', owner, '', HOUR);
+    await expectCleanedUp(proxy, table, "'', '', '', NULL, false, now()", acquire, () =>
+      records.release('late', owner),
+    );
+  });
 });
 
 it('serves a call before the clean-up that was requested earlier', async () => {

@@ -81,8 +81,8 @@ function objects(role = 'anon') {
   ) as unknown as Promise<{ kind: string; name: string; open: boolean }[]>;
 }
 
-async function expectClosed(): Promise<void> {
-  const found = await objects();
+async function expectClosed(role?: string): Promise<void> {
+  const found = await objects(role);
   expect(found).not.toEqual([]);
   expect(found.filter(({ open }) => open)).toEqual([]);
 }
@@ -97,6 +97,31 @@ it('closes a schema that it creates', async () => {
   await runSchema({ schema: table });
   const sql = "SELECT has_schema_privilege('anon', $1, 'USAGE, CREATE') AS open";
   expect(await backend.query(sql, [table])).toEqual([{ open: false }]);
+});
+
+it.each(['authenticated', 'anonymous', 'web_anon'])('closes new objects to %s too', async (role) => {
+  await backend.query(`CREATE ROLE ${role}`);
+  cleanUps.push(() => backend.query(`DROP OWNED BY ${role}; DROP ROLE ${role}`));
+  // A function needs no default privileges: everybody may execute it.
+  for (const kind of ['TABLES', 'SEQUENCES']) await migrate(`ALTER DEFAULT PRIVILEGES GRANT ALL ON ${kind} TO ${role}`);
+  await runSchema({ schema: table });
+  await expectClosed(role);
+});
+
+it('shows its sequences to no role that cannot read its tables', async () => {
+  await migrate('ALTER DEFAULT PRIVILEGES GRANT INSERT ON TABLES TO app');
+  cleanUps.push(() => migrate('ALTER DEFAULT PRIVILEGES REVOKE INSERT ON TABLES FROM app'));
+  await runSchema({});
+  expect((await objects('app')).filter(({ open }) => open)).toMatchObject([{ kind: 'TABLE' }, { kind: 'TABLE' }]);
+});
+
+it('refuses row-level security that an event trigger enables on the tables that it creates', async () => {
+  await backend.query(`
+    CREATE FUNCTION protect() RETURNS event_trigger LANGUAGE plpgsql
+      AS 'BEGIN ALTER TABLE ${table} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; END';
+    CREATE EVENT TRIGGER protect ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION protect()`);
+  cleanUps.push(() => backend.query('DROP FUNCTION protect CASCADE'));
+  await expect(featureOf({ feature: 'records' }, 'migrator').start()).rejects.toThrow('DISABLE ROW LEVEL SECURITY');
 });
 
 it('the default privileges of the server open other objects to anon', async () => {
