@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import Database from 'better-sqlite3';
+import mysql from 'mysql2/promise';
 import {
   EXCLUSIVE,
   modeOf,
@@ -11,6 +13,7 @@ import {
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
@@ -31,9 +34,11 @@ import { EtcdBackend } from '../../support/stores/etcd-backend.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { RedisBackend } from '../../support/stores/redis/redis-backend.js';
+import { take } from '../../support/stores/requests.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
+import { HOUR } from './sql-fixture.js';
 
 const PROCESSES = 3;
 const WAIT = 90_000;
@@ -172,9 +177,14 @@ function servesEveryCaller(backend: () => Backend, createStore: () => LockStore)
   });
 }
 
-/** Defines the tests of a lock table. `table` is the prototype that its statements go through. */
+/**
+ * Defines the tests of a lock table. `table` is the prototype that its statements go through.
+ *
+ * @param setLastToken makes the table continue after a token
+ */
 function batchesChanges(
   createStore: () => LockStore,
+  setLastToken: (token: bigint) => unknown,
   table: {
     replace(swap: never, priority: never): unknown;
     enqueue: (key: string, tickets: readonly Ticket[], life: number, priority: never) => unknown;
@@ -198,6 +208,46 @@ function batchesChanges(
     const writer = await request(store, key, EXCLUSIVE).hold;
     const fences = [first, ...holds, writer].map(({ fence }) => fence ?? 0n);
     expect(fences.filter((fence, index) => fence <= (fences[index - 1] ?? 0n))).toEqual([]);
+  });
+
+  it('gives the holders of a batch increasing tokens while the clock is behind the last token', async () => {
+    const [store, key] = [await opened(createStore()), ownerToken()];
+    const last = (await take(store, ownerToken())).fence! + BigInt(HOUR) * 1_000n;
+    await setLastToken(last);
+    const join = () => Promise.all(times(20, () => take(store, key, { mode: SHARED })));
+
+    // The first batch finds the key free.
+    const readers = [...(await join()), ...(await join())];
+    await store.forceRelease(key);
+
+    const fences = [...readers, await take(store, key)].map(({ fence }) => fence!);
+    expect(fences.filter((fence, index) => fence <= (fences[index - 1] ?? last))).toEqual([]);
+  });
+
+  it('extends the lease of a reader that retries', async () => {
+    const [store, key] = [await opened(createStore()), ownerToken()];
+    const { owner } = await take(store, key, { mode: SHARED, ttl: TTL });
+    await take(store, key, { mode: SHARED, ttl: HOUR, owner });
+
+    expect((await store.inspect(key))?.remaining).toBeGreaterThan(TTL);
+  });
+
+  it.each([
+    ['hold', 'replace', SHARED],
+    ['ticket', 'enqueue', EXCLUSIVE],
+  ] as const)('requests a clean-up for a reader whose %s was written without a reply', async (_, statement, mode) => {
+    const [store, key, owner] = [await opened(createStore()), ownerToken(), ownerToken()];
+    const other = await take(store, key, { mode });
+    const write = table[statement] as (...args: unknown[]) => unknown;
+    jest.spyOn(table, statement).mockImplementationOnce(async function (this: unknown, ...args: unknown[]) {
+      await write.apply(this, args);
+      throw new LockStoreError('no reply');
+    });
+
+    await expect(take(store, key, { mode: SHARED, owner, wait: true })).rejects.toMatchObject({ unsent: false });
+    await store.abandon(key, owner);
+    await other.release();
+    await take(store, key);
   });
 
   it('queues many readers in one statement, and admits them together', async () => {
@@ -307,8 +357,9 @@ if (hasServer('postgres')) {
   describe('postgres', () => {
     const backend = useBackend(() => PostgresBackend.start());
     const createStore = (): LockStore => postgresStore({ connection: backend().url, ...PATIENT });
+    const setLastToken = (token: bigint) => backend().query(`SELECT setval('distributed_lock_fence', ${token})`);
     servesEveryCaller(backend, createStore);
-    batchesChanges(createStore, ServerTable.prototype);
+    batchesChanges(createStore, setLastToken, ServerTable.prototype);
   });
 }
 
@@ -316,8 +367,12 @@ if (hasServer('mysql')) {
   describe('mysql', () => {
     const backend = useBackend(() => MysqlBackend.start());
     const createStore = (): LockStore => mysqlStore({ connection: backend().url, ...PATIENT });
+    const setLastToken = async (token: bigint) => {
+      const admin = await mysql.createConnection(backend().directUrl);
+      await admin.query(`ALTER TABLE distributed_lock AUTO_INCREMENT = ${token + 1n}`).finally(() => admin.end());
+    };
     servesEveryCaller(backend, createStore);
-    batchesChanges(createStore, ServerTable.prototype);
+    batchesChanges(createStore, setLastToken, ServerTable.prototype);
   });
 }
 
@@ -325,8 +380,10 @@ if (hasServer('sqlite')) {
   describe('sqlite', () => {
     const backend = useBackend(() => new SqliteBackend());
     const createStore = (): LockStore => sqliteStore({ filename: backend().filename });
+    const setLastToken = (token: bigint) =>
+      new Database(backend().filename).exec(`UPDATE distributed_lock_fence SET last = ${token}`).close();
     servesEveryCaller(backend, createStore);
-    batchesChanges(createStore, SqliteTable.prototype);
+    batchesChanges(createStore, setLastToken, SqliteTable.prototype);
   });
 }
 

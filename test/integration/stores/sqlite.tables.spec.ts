@@ -69,6 +69,21 @@ it('keeps idempotency records across a reboot', async () => {
   expect(found).toMatchObject({ state: 'completed', response: 'paid' });
 });
 
+it('does not overwrite a record that another process writes just before the transaction begins', async () => {
+  let beforeBegin = (): unknown => undefined;
+  class Overtaken extends Database {
+    constructor(file: string, options?: object) {
+      super(file, { ...options, verbose: (text) => String(text).startsWith('BEGIN') && beforeBegin() });
+    }
+  }
+  const store = sqliteRecords({ filename: backend.filename, table, driver: Overtaken });
+  feature = records(store);
+  await store.open();
+  beforeBegin = () => database.exec(`INSERT INTO ${table} VALUES ('key', 'first', 'theirs', NULL, 1e15)`);
+
+  expect(await store.acquire('key', 'second', 'mine', 60_000)).toEqual({ state: 'in-flight', fingerprint: 'theirs' });
+});
+
 it('onceInTransaction() advises the command that creates its table', async () => {
   const once = () => onceInTransaction(database, 'key', { table }, () => 1);
   database.exec('BEGIN IMMEDIATE');
