@@ -12,7 +12,7 @@ import {
 } from '../../../lib/stores/sql/postgres/index.js';
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
-import { useCleanUps } from '../../support/clean-ups.js';
+import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
@@ -25,6 +25,7 @@ const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());
 
 const cleanUps = useCleanUps();
+const opened = storeOpener(cleanUps);
 
 const url = backend.directUrl;
 
@@ -405,10 +406,19 @@ test('a statement that was rolled back in a deadlock is retried', async () => {
   await until(async () => (await deadlocks()) > before);
 });
 
+test('a call does not take over a record that another has written while it waited for the row', async () => {
+  const records = await opened(postgresRecords({ ...TIMEOUTS, connection: url, table: 'raced' }));
+  const other = pool({ max: 1, idleTimeoutMillis: 0 });
+  await other.query(`BEGIN; INSERT INTO raced (id, key, owner, fingerprint, expires_at)
+    VALUES (sha256('key'), 'key', 'first', 'theirs', 'infinity')`);
+  const state = records.acquire('key', 'second', 'mine', HOUR);
+  await until(async () => (await blockedSessions()) === 1);
+  await other.query('COMMIT');
+  expect(await state).toEqual({ state: 'in-flight', fingerprint: 'theirs' });
+});
+
 test('a record is retained for longer than a 32-bit number of milliseconds', async () => {
-  const records = postgresRecords({ ...TIMEOUTS, connection: url });
-  cleanUps.push(() => records.close());
-  await records.open();
+  const records = await opened(postgresRecords({ ...TIMEOUTS, connection: url }));
   await records.acquire('key', 'owner', '', HOUR);
   await records.complete('key', 'owner', 1, 366 * 24 * HOUR);
   expect(await backend.query("SELECT FROM idempotency_record WHERE expires_at > now() + '365 days'")).toHaveLength(1);
