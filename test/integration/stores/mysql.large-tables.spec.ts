@@ -104,7 +104,8 @@ it.each([
     const table = `backlog_${feature}`;
     const count = async (condition: string) => (await rowsOf(`SELECT 1 FROM ${table} WHERE ${condition}`)).length;
     await admin.query(mysqlSchema({ feature, table }).join(';'));
-    await fill(table, `${values}, IF(id % 2 = 0, ${LIVE}, ${EXPIRED})`, 3_000);
+    // The expired rows do not fill the last batch, which therefore has room for live ones.
+    await fill(table, `${values}, IF(id % 2 = 0, ${LIVE}, ${EXPIRED})`, 3_100);
     const other = await mysql.createConnection(server.url);
     try {
       const [locked] = await rowsOf(`SELECT id FROM ${table} WHERE lock_key = '1'`);
@@ -114,7 +115,7 @@ it.each([
     } finally {
       await other.end();
     }
-    expect(await count('expires_at > UTC_TIMESTAMP() + INTERVAL 1 HOUR')).toBe(1_500);
+    expect(await count('expires_at > UTC_TIMESTAMP() + INTERVAL 1 HOUR')).toBe(1_550);
   },
 );
 

@@ -94,9 +94,10 @@ describe.each([
   it('sweeps a backlog, and keeps the live rows in it', async () => {
     const table = `backlog_${feature}`;
     await server.query(postgresSchema({ feature, table }).join(';'));
-    await fill(table, `${values}, CASE WHEN n % 2 = 0 THEN ${LIVE} ELSE ${EXPIRED} END`, 3_000);
+    // The expired rows do not fill the last batch, which therefore has room for live ones.
+    await fill(table, `${values}, CASE WHEN n % 2 = 0 THEN ${LIVE} ELSE ${EXPIRED} END`, 3_100);
     await sweepAll(create(table), () => numberOf(`SELECT count(*) FROM ${table} WHERE expires_at < now()`));
-    expect(await numberOf(`SELECT count(*) FROM ${table} WHERE expires_at > now() + interval '1 hour'`)).toBe(1_500);
+    expect(await numberOf(`SELECT count(*) FROM ${table} WHERE expires_at > now() + interval '1 hour'`)).toBe(1_550);
   });
 
   it('starts and works although every sweep fails', async () => {
