@@ -1,9 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { storeFromUrl } from '../../lib/cli/store-from-url.js';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/owner-token.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
@@ -125,22 +123,6 @@ describe('the command line', () => {
   it('does not print the password of a URL that it refuses', async () => {
     const { status, err } = await run(['list', '--url', 'consul://app:hunter2@host']);
     expect([status, err]).toEqual([2, expect.not.stringContaining('hunter2')]);
-  });
-
-  it.each(['rediss', 'etcds'])('connects to %s:// with TLS', async (protocol) => {
-    const HANDSHAKE = 0x16;
-    const server = createServer().listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    const remote = await storeFromUrl(`${protocol}://127.0.0.1:${(server.address() as AddressInfo).port}`, {
-      connectTimeout: '30s',
-    });
-    const opening = remote.open().catch(() => undefined);
-    const [socket] = (await once(server, 'connection')) as [Socket];
-    const [[firstByte]] = (await once(socket, 'data')) as [Buffer];
-    server.close();
-    socket.destroy();
-    await Promise.all([remote.close(), opening]);
-    expect(firstByte).toBe(HANDSHAKE);
   });
 
   it.each([

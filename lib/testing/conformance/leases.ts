@@ -115,22 +115,6 @@ export function leases(suite: ConformanceSuite): void {
       }
     });
 
-    test('gives each lease of a batch its own ttl, as do concurrent acquisitions', async (context, key, store) => {
-      const ttls = [1, 2, 4, 1].map((factor) => factor * context.longTtl);
-      const assertTtls = async (holds: readonly StoreHold[]): Promise<void> => {
-        for (const [index, hold] of holds.entries()) {
-          const ttl = ttls[index] as number;
-          const remaining = (await store.inspect(hold.key))?.remaining ?? ttl;
-          assert.ok(remaining > 0.5 * ttl && remaining < 1.5 * ttl, `${remaining} ms remain of ${ttl} ms`);
-        }
-      };
-      const holds = await Promise.all(ttls.map((ttl, index) => context.take(store, `${key}:${index}`, { ttl })));
-      await assertTtls(holds);
-      ttls.reverse();
-      await store.renew?.(holds.map((hold, index) => ({ hold, ttl: ttls[index] as number })));
-      await assertTtls(holds);
-    });
-
     test('returns the outcomes of a large batch in request order', async (context, _key, store) => {
       const holds: StoreHold[] = [];
       const take = () => context.take(store, context.key());

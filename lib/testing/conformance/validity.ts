@@ -109,13 +109,14 @@ function prepare(context: ConformanceContext, store: LockStore, grant: Grant, co
   );
 }
 
-/** Asserts that `validUntil` leaves the margin for drift, and precedes the expiry that the store reports, if any. */
+/** Asserts that `validUntil` leaves the margin for drift, and agrees with the expiry that the store reports. */
 async function assertGranted(store: LockStore, hold: StoreHold, ttl: number, name: string): Promise<void> {
   assert.ok(hold.validUntil <= leaseDeadline(performance.now(), ttl), `${name} does not allow for clock drift`);
   const seen = await store.inspect(hold.key);
   assert.ok(seen, `${name} has left the key free`);
   const { remaining = ttl } = (seen.holders ?? [seen]).find(({ owner }) => owner === hold.owner) ?? {};
   assert.ok(hold.validUntil <= performance.now() + remaining, `${name} is valid for longer than the store keeps it`);
+  assert.ok(remaining < ttl * 1.05, `${name} keeps the key for ${remaining} ms, but its ttl is ${ttl} ms`);
 }
 
 /**
