@@ -512,10 +512,11 @@ function forMysql2(settings: Settings, driver: string): Settings {
   const common = pick(settings, ['host', 'port', 'socketPath', 'user', 'password', 'database', 'ssl', 'stream']);
   const ssl = common['ssl'] === true ? {} : common['ssl'];
   if (!isObject(ssl)) return common;
-  // mariadb checks the host name by default, and mysql2 only on request. mysql2 would check an IP address as
-  // `localhost`, and ignores the options that replace the check.
-  const verifyIdentity =
-    driver === 'mariadb' && !isIP(String(common['host'])) && !ssl['servername'] && !ssl['checkServerIdentity'];
+  // Anyone can get a certificate from a public authority, so only its host name identifies the server. mariadb checks
+  // that by default, and mysql2 only on request. With a `ca`, mariadb accepts other names from MariaDB 11.4 on.
+  const isDefaultCheck = !ssl['ca'] && !ssl['servername'] && !ssl['checkServerIdentity'];
+  // mysql2 would compare an IP address as `localhost`.
+  const verifyIdentity = driver === 'mariadb' && isDefaultCheck && !isIP(String(common['host']));
   return { ...common, ssl: { verifyIdentity, ...copyOf(ssl) } };
 }
 

@@ -1,5 +1,5 @@
 import tls from 'node:tls';
-import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import knex from 'knex';
 import mysql from 'mysql2/promise';
 import { Sequelize } from 'sequelize';
@@ -24,7 +24,7 @@ beforeAll(async () => {
 
 const addressOf = (host: string) => ({ host, port: server.port, user: 'app', password: 'secret', database: 'test' });
 const urlOf = (host: string, protocol = 'mysql') => `${protocol}://app:secret@${host}:${server.port}/test`;
-/** Unlike the package mariadb, mysql2 checks the host name only on request. */
+/** mysql2 checks the host name only on request. */
 const verifying = (ssl: TlsSettings) => ({ ...ssl, verifyIdentity: true });
 const optionsOf = (host: string, ssl: TlsSettings) => ({ ...addressOf(host), ssl: verifying(ssl) });
 const onMariadb = (host: string, ssl: object | true) =>
@@ -42,10 +42,10 @@ tlsCases(certificate, {
     'a pool': (host, ssl) => mysqlStore({ pool: mysql.createPool(optionsOf(host, ssl)), ...PATIENT }),
     Knex: (host, ssl) => mysqlStore({ pool: knex({ client: 'mysql2', connection: optionsOf(host, ssl) }), ...PATIENT }),
     'Knex on mariadb': (host, ssl) =>
-      mysqlStore({ pool: knex({ client: 'mariadb', connection: { ...addressOf(host), ssl } }), ...PATIENT }),
+      mysqlStore({ pool: knex({ client: 'mariadb', connection: optionsOf(host, ssl) }), ...PATIENT }),
     Sequelize: (host, ssl) =>
       mysqlStore({ pool: new Sequelize(urlOf(host), { dialectOptions: { ssl: verifying(ssl) } }), ...PATIENT }),
-    'Sequelize on mariadb': onMariadb,
+    'Sequelize on mariadb': (host, ssl) => onMariadb(host, verifying(ssl)),
     'records with options': (host, ssl) => mysqlRecords({ connection: optionsOf(host, ssl), ...PATIENT }),
     'records with a pool': (host, ssl) => mysqlRecords({ pool: mysql.createPool(optionsOf(host, ssl)), ...PATIENT }),
   },
@@ -55,19 +55,31 @@ tlsCases(certificate, {
   },
 });
 
-it.each([
-  ['its own checkServerIdentity', { checkServerIdentity: () => undefined }],
-  ['a servername', { servername: 'localhost' }],
-  ['rejectUnauthorized: false', { rejectUnauthorized: false }],
-])('opens under another host name if a library on mariadb has %s', async (_, options) => {
-  const store = onMariadb('127.1', { ...trusting(certificate), ...options });
-  await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
-});
+describe('a library on mariadb, whose server has a certificate of a public authority,', () => {
+  const { ca, ...client } = trusting(certificate);
+  const open = (host: string, ssl = {}) => storeOpener(cleanUps)(onMariadb(host, { ...client, ...ssl }));
 
-it('opens if a library on mariadb has an IP address, which mysql2 would compare as localhost', async () => {
-  // The certificate of this server happens to name localhost.
-  const check = jest.spyOn(tls, 'checkServerIdentity').mockReturnValue(new Error('not a name of the certificate'));
-  cleanUps.push(() => check.mockRestore());
-  const store = onMariadb('127.0.0.1', trusting(certificate));
-  await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
+  beforeEach(() => {
+    const { createSecureContext } = tls;
+    const spies = [
+      jest.spyOn(tls, 'createSecureContext').mockImplementation((options) => createSecureContext({ ...options, ca })),
+      jest.spyOn(tls, 'checkServerIdentity').mockReturnValue(new Error('not a name of the certificate')),
+    ];
+    cleanUps.push(() => spies.forEach((spy) => spy.mockRestore()));
+  });
+
+  it('has its host name checked, as by its own driver', async () => {
+    await expect(open('localhost')).rejects.toThrow('not a name of the certificate');
+  });
+
+  it.each([
+    ['an IP address, which mysql2 would compare as localhost', '127.0.0.1', {}],
+    ['a ca of its own', 'localhost', { ca }],
+    ['its own checkServerIdentity', 'localhost', { checkServerIdentity: () => undefined }],
+    ['a servername', 'localhost', { servername: 'db' }],
+    ['verifyIdentity: false', 'localhost', { verifyIdentity: false }],
+    ['rejectUnauthorized: false', 'localhost', { rejectUnauthorized: false }],
+  ])('is not refused for another name if it has %s', async (_, host, ssl) => {
+    await expect(open(host, ssl)).resolves.toBeDefined();
+  });
 });
