@@ -43,7 +43,8 @@ export function validity(suite: ConformanceSuite): void {
             const checks = calls.map(async ({ send, ttl }) => {
               const reply = send(ttl);
               const [{ validUntil }, pendingAt] = await Promise.all([reply, lastPending(reply)]);
-              assert.ok(validUntil <= leaseDeadline(pendingAt, ttl), `${name} counts from its reply`);
+              const advice = 'Pass leaseDeadline() a time from before the request was sent or queued';
+              assert.ok(validUntil <= leaseDeadline(pendingAt, ttl), `${name} is valid for too long. ${advice}`);
             });
             await Promise.all([...checks, context.sleep(PAUSE_MS).then(resume)]);
           }
@@ -111,7 +112,10 @@ function prepare(context: ConformanceContext, store: LockStore, grant: Grant, co
 
 /** Asserts that `validUntil` leaves the margin for drift, and agrees with the expiry that the store reports. */
 async function assertGranted(store: LockStore, hold: StoreHold, ttl: number, name: string): Promise<void> {
-  assert.ok(hold.validUntil <= leaseDeadline(performance.now(), ttl), `${name} does not allow for clock drift`);
+  assert.ok(
+    hold.validUntil <= leaseDeadline(performance.now(), ttl),
+    `${name} allows for less drift than leaseDeadline()`,
+  );
   const seen = await store.inspect(hold.key);
   assert.ok(seen, `${name} has left the key free`);
   const { remaining = ttl } = (seen.holders ?? [seen]).find(({ owner }) => owner === hold.owner) ?? {};
