@@ -20,7 +20,8 @@ tlsCases(certificate, {
   withSettings: {
     'a URL': (host, { ca }) => {
       const query = { tls: 'true', tlsCertificateKeyFile: both, ...(ca && { tlsCAFile: certificate.cert }) };
-      return mongodbStore({ url: `${urlOf(host)}?${new URLSearchParams(query).toString()}`, ...PATIENT });
+      // The store removes timeoutMS from the URL.
+      return mongodbStore({ url: `${urlOf(host)}?timeoutMS=1&${new URLSearchParams(query).toString()}`, ...PATIENT });
     },
     options: (host, tls) => mongodbStore({ url: urlOf(host), options: { tls: true, ...tls }, ...PATIENT }),
     records: (host, tls) => mongodbRecords({ url: urlOf(host), options: { tls: true, ...tls }, ...PATIENT }),

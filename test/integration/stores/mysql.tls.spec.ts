@@ -3,9 +3,11 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@je
 import knex from 'knex';
 import mysql from 'mysql2/promise';
 import { Sequelize } from 'sequelize';
+import { DataSource } from 'typeorm';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
+import { mikroOrmWithTls } from '../../support/orms/owners.mjs';
 import { PATIENT, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
 
 const certificate = await useCertificate();
@@ -46,6 +48,7 @@ tlsCases(certificate, {
     Sequelize: (host, ssl) =>
       mysqlStore({ pool: new Sequelize(urlOf(host), { dialectOptions: { ssl: verifying(ssl) } }), ...PATIENT }),
     'Sequelize on mariadb': (host, ssl) => onMariadb(host, verifying(ssl)),
+    MikroORM: (host, ssl) => mysqlStore({ pool: mikroOrmWithTls.mysql(urlOf(host), verifying(ssl)), ...PATIENT }),
     'records with options': (host, ssl) => mysqlRecords({ connection: optionsOf(host, ssl), ...PATIENT }),
     'records with a pool': (host, ssl) => mysqlRecords({ pool: mysql.createPool(optionsOf(host, ssl)), ...PATIENT }),
   },
@@ -82,4 +85,21 @@ describe('a library on mariadb, whose server has a certificate of a public autho
   ])('is not refused for another name if it has %s', async (_, host, ssl) => {
     await expect(open(host, ssl)).resolves.toBeDefined();
   });
+});
+
+it('opens with the TLS settings of a DataSource of TypeORM', async () => {
+  const pool = await new DataSource({
+    type: 'mysql',
+    url: urlOf('localhost'),
+    ssl: trusting(certificate),
+  }).initialize();
+  cleanUps.push(() => pool.destroy());
+  const store = mysqlStore({ pool, ...PATIENT });
+  await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
+});
+
+it('opens with a client key that a library on mariadb has hidden from logs', async () => {
+  const ssl = Object.defineProperty(trusting(certificate), 'key', { enumerable: false });
+  const store = onMariadb('localhost', ssl);
+  await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
 });

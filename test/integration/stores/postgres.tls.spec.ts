@@ -5,9 +5,11 @@ import { afterAll, expect, it } from '@jest/globals';
 import knex from 'knex';
 import pg from 'pg';
 import { Sequelize } from 'sequelize';
+import { DataSource } from 'typeorm';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
+import { mikroOrmWithTls } from '../../support/orms/owners.mjs';
 import { serverCertificate } from '../../support/stores/hosted-sql.js';
 import { NEVER, take } from '../../support/stores/requests.js';
 import { PATIENT, tlsCases, trusting } from './tls-cases.js';
@@ -48,6 +50,9 @@ tlsCases(certificate, {
     Knex: (host, ssl) => postgresStore({ pool: knex({ client: 'pg', connection: optionsOf(host, ssl) }), ...PATIENT }),
     Sequelize: (host, ssl) =>
       postgresStore({ pool: new Sequelize(urlOf(host), { dialectOptions: { ssl } }), ...PATIENT }),
+    MikroORM: (host, ssl) => postgresStore({ pool: mikroOrmWithTls.postgres(urlOf(host), ssl), ...PATIENT }),
+    'MikroORM without Knex': (host, ssl) =>
+      postgresStore({ pool: mikroOrmWithTls.withoutKnex(urlOf(host), ssl), ...PATIENT }),
     'records with options': (host, ssl) => postgresRecords({ connection: optionsOf(host, ssl), ...PATIENT }),
     'records with a pool': (host, ssl) => postgresRecords({ pool: new pg.Pool(optionsOf(host, ssl)), ...PATIENT }),
   },
@@ -74,4 +79,15 @@ it('the listener has the TLS settings of the pool', async () => {
   await listens;
   await hold.release();
   expect(await (await waiting).release()).toBe(true);
+});
+
+it('opens with the TLS settings of a DataSource of TypeORM', async () => {
+  const pool = await new DataSource({
+    type: 'postgres',
+    url: urlOf('localhost'),
+    ssl: trusting(certificate),
+  }).initialize();
+  cleanUps.push(() => pool.destroy());
+  const store = postgresStore({ pool, ...PATIENT });
+  await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
 });

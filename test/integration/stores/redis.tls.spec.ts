@@ -47,6 +47,7 @@ beforeAll(async () => {
 const urlOf = (host: string) => `rediss://${host}:${port}`;
 const urlsOf = (host: string) => nodes.map((node) => `rediss://${host}:${node.port}`);
 const socketOf = (tls: TlsSettings) => ({ ...tls, tls: true as const });
+const announcedAs = (host: string, port: number) => ({ [`127.0.0.1:${port}`]: { host, port } });
 const storeOf = (client: RedisStoreOptions['client']) => redisStore({ client, ...PATIENT });
 const PATIENT_NODES = { nodeTimeout: '20s', connectTimeout: '20s' } as const;
 const lazy = { lazyConnect: true };
@@ -94,6 +95,37 @@ tlsCases(certificate, {
     'a cluster of node-redis': (host, tls) =>
       storeOf(
         createCluster({ rootNodes: [{ socket: { host, port: cluster.port } }], defaults: { socket: socketOf(tls) } }),
+      ),
+    // In these, the first connection always succeeds, and the address that it learns has the host under test.
+    'the primary behind a Sentinel client of ioredis': (host, tls) =>
+      storeOf(
+        new Redis({
+          name: 'main',
+          sentinels: [{ host: 'localhost', port: sentinelPort }],
+          sentinelTLS: trusting(certificate),
+          enableTLSForSentinelMode: true,
+          natMap: announcedAs(host, port),
+          tls,
+          ...lazy,
+        }),
+      ),
+    'the primary behind a Sentinel client of node-redis': (host, tls) =>
+      storeOf(
+        createSentinel({
+          name: 'main',
+          sentinelRootNodes: [{ host: 'localhost', port: sentinelPort }],
+          sentinelClientOptions: { socket: socketOf(trusting(certificate)) },
+          nodeAddressMap: announcedAs(host, port),
+          nodeClientOptions: { socket: socketOf(tls) },
+        }),
+      ),
+    'a node that a cluster of node-redis discovers': (host, tls) =>
+      storeOf(
+        createCluster({
+          rootNodes: [{ socket: { host: 'localhost', port: cluster.port, ...socketOf(trusting(certificate)) } }],
+          nodeAddressMap: announcedAs(host, cluster.port),
+          defaults: { socket: socketOf(tls) },
+        }),
       ),
     'records with a URL': (host, tls) => redisRecords({ url: urlOf(host), options: { tls }, ...PATIENT }),
     'records with a client': (host, tls) =>

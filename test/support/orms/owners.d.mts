@@ -1,3 +1,4 @@
+import type { PoolOwner } from '../../../lib/sql/libraries.js';
 import type { RedisClient } from '../../../lib/stores/redis/store/index.js';
 
 export type OpenOwner = (url: string, sql?: string) => Promise<{ readonly pool: unknown; close(): Promise<unknown> }>;
@@ -5,6 +6,10 @@ type Owners = Readonly<Record<string, OpenOwner>>;
 
 export const postgresOwners: Owners;
 export const mysqlOwners: Owners;
+export const mikroOrmWithTls: Readonly<
+  Record<'postgres' | 'mysql' | 'withoutKnex', (url: string, ssl: object) => PoolOwner>
+>;
+export function mikroOrmFork(url: string, schema: string): PoolOwner;
 export const postgresHooks: Owners;
 export const mysqlHooks: Owners;
 export const postgresOthers: Owners;

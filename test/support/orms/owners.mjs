@@ -69,6 +69,21 @@ export const mysqlOwners = {
   'a Sequelize with a replica': async (url) => withReplication('mysql', url),
 };
 
+/** An EntityManager of MikroORM that has not connected. */
+function unconnected(MikroORM, clientUrl, driverOptions) {
+  const discovery = { warnWhenNoEntities: false };
+  return MikroORM.initSync({ clientUrl, driverOptions, entities: [], discovery, connect: false }).em.fork();
+}
+
+export const mikroOrmFork = (url, schema) => unconnected(MikroOnPostgres, url, {}).fork({ schema });
+
+export const mikroOrmWithTls = {
+  postgres: (url, ssl) => unconnected(MikroOnPostgres, url, { connection: { ssl } }),
+  mysql: (url, ssl) => unconnected(MikroOnMysql, url, { connection: { ssl } }),
+  // Only the package tests install version 7, which has no Knex and passes `driverOptions` directly to the driver.
+  withoutKnex: (url, ssl) => Object.assign(unconnected(MikroOnPostgres, url, { ssl }), { getKnex: undefined }),
+};
+
 /** Libraries that run a statement on each new connection. */
 const withHook = (client) => ({
   "Knex's afterCreate": async (connection, sql) =>
