@@ -238,6 +238,19 @@ function permits(suite: ConformanceSuite): void {
       assert.equal(await context.attempt(a, key), undefined);
     });
 
+    test('each holder keeps its own limit when others renew or release', async (context, key, a, b) => {
+      const mode = modeOf(5);
+      const first = await context.take(a, key, { mode });
+      const strict = await context.take(a, key, { mode: modeOf(2) });
+      for (const hold of [strict, first]) await a.renew?.([{ hold, ttl: context.longTtl }]);
+      assert.equal(await context.attempt(b, key, { mode }), undefined);
+      await first.release();
+      await context.take(b, key, { mode });
+      assert.equal(await context.attempt(b, key, { mode }), undefined);
+      await strict.release();
+      for (const store of [a, b]) await context.take(store, key, { mode });
+    });
+
     test('shared holders and permit holders exclude each other', async (context, key, a, b) => {
       const mode = modeOf(5);
       const reader = await context.take(a, key, { mode: SHARED });
