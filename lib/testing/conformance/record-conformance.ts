@@ -117,6 +117,25 @@ export function recordConformance(
       });
     });
 
+    test('the clean-up of expired records keeps those that expire soon', async (a, b, key) => {
+      const completed = `${key} completed`;
+      const ttl = 1.5 * TIMEOUT_MS;
+      for (const name of [key, completed]) await a.acquire(name, 'one', 'f', ttl);
+      await a.complete(completed, 'one', 1, ttl);
+      // A store may clean up in the background after its first call, or a few records with each call.
+      for (let index = 0; index < 20; index += 1) await b.acquire(`${key} ${index}`, 'two', 'f', HOUR);
+      assert.equal((await b.acquire(key, 'two', 'f', HOUR)).state, 'in-flight');
+      assert.equal((await b.acquire(completed, 'two', 'f', HOUR)).state, 'completed');
+    });
+
+    test('a response of 200 kB is returned whole', async (a, b, key) => {
+      const response = 'é'.repeat(100_000);
+      await a.acquire(key, 'one', 'f', HOUR);
+      assert.equal(await a.complete(key, 'one', response, HOUR), true);
+      const found = await b.acquire(key, 'two', 'f', HOUR);
+      assert.ok(found.state === 'completed' && found.response === response);
+    });
+
     if (options.watches ?? true) {
       test('a watcher is notified of completion or release', async (a, b, key) => {
         for (const end of ['complete', 'release'] as const) {

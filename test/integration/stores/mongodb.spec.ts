@@ -267,6 +267,17 @@ describe('documents', () => {
     for (const { sweepAt, expiresAt } of documents) expect(Number(sweepAt)).toBeGreaterThan(Number(expiresAt ?? 0));
   });
 
+  it('of records last for their whole ttl, and the server deletes them only by sweepAt', async () => {
+    const [collection, year] = [database.collection(randomUUID()), 365 * 86_400_000];
+    const store = await records({ collection: collection.collectionName });
+    await store.acquire('key', 'owner', '', NEVER);
+    await store.complete('key', 'owner', 1, year + NEVER);
+    const lasting = { $expr: { $gt: [{ $min: ['$expiresAt', '$sweepAt'] }, { $add: ['$$NOW', year] }] } };
+    expect(await collection.countDocuments(lasting)).toBe(1);
+    const expiring = (await collection.indexes()).filter((index) => 'expireAfterSeconds' in index);
+    expect(expiring.map(({ key }) => key)).toEqual([{ sweepAt: 1 }]);
+  });
+
   it('outlast a release by minutes, and with them the last token and the cancelled acquisitions', async () => {
     const [store, key] = [await locks(), randomUUID()];
     await (await take(store, key)).release();

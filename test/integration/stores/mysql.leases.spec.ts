@@ -7,7 +7,7 @@ import callbackMysql from 'mysql2';
 import mysql, { type Connection, type Pool } from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
+import { mysqlRecords, mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
 import { MysqlClientPool } from '../../../lib/stores/sql/mysql/mysql-pool.js';
 import { EngineProcess } from '../../../lib/testing/conformance/engine-process.js';
@@ -16,7 +16,7 @@ import { compiled } from '../../support/compiled.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
-import { request, take } from '../../support/stores/requests.js';
+import { newOwner, request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
@@ -441,4 +441,16 @@ it('serves a backlog that takes longer than connectTimeout', async () => {
   const results = await Promise.all(keys.map((each) => store.acquire(request(each))));
 
   expect(results.filter(({ acquired }) => !acquired)).toEqual([]);
+});
+
+it('retains a record for longer than a 32-bit number of milliseconds', async () => {
+  const records = mysqlRecords({ ...TIMEOUTS, connection: backend.url });
+  ends.push(() => records.close());
+  await records.open();
+  const key = newOwner();
+  await records.acquire(key, 'owner', '', HOUR);
+  await records.complete(key, 'owner', 1, 366 * 24 * HOUR);
+  const lasting = 'lock_key = ? AND expires_at > UTC_TIMESTAMP() + INTERVAL 365 DAY';
+  const [rows] = await admin.query(`SELECT 1 FROM idempotency_record WHERE ${lasting}`, [key]);
+  expect(rows).toHaveLength(1);
 });

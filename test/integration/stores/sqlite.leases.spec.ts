@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { modeOf } from '../../../lib/core/contract/index.js';
-import type { SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
+import { leaseDeadline, modeOf } from '../../../lib/core/contract/index.js';
+import { sqliteRecords, type SqliteDriver, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { until } from '../../support/time.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
 import { ageLeases, count, hold, opened, request, stranger, useSqliteFile } from './sqlite-fixture.js';
@@ -34,6 +34,19 @@ describe('a lease in an SQLite file', () => {
     expect(await store.renew!([{ hold: held, ttl: 60_000 }])).toEqual(['renewed']);
     expect(held.validUntil).toBeGreaterThanOrEqual(renewing + 59_398);
     expect((await store.inspect('k'))!.remaining).toBeGreaterThan(10_000);
+  });
+
+  it('counts from before its first statement, however long the file takes', async () => {
+    let sentAt: number | undefined;
+    class Observed extends Database {
+      constructor(filename: string, options?: Database.Options) {
+        const verbose = (sql: unknown) => String(sql).includes('observed key') && (sentAt ??= performance.now());
+        super(filename, { ...options, verbose });
+      }
+    }
+    const store = await opened({ driver: Observed as unknown as SqliteDriver });
+    const { validUntil } = await hold(store, 'observed key', { ttl: HOUR });
+    expect(validUntil).toBeLessThanOrEqual(leaseDeadline(sentAt!, HOUR));
   });
 
   it('starts when the file is no longer busy, not when the call was made', async () => {
@@ -196,4 +209,18 @@ describe('the host clock', () => {
     stranger().exec('DROP TABLE distributed_lock_clock');
     expect((await (await opened()).acquire(request('a'))).acquired).toBe(false);
   });
+});
+
+it('a record is retained for longer than a 32-bit number of milliseconds', async () => {
+  const database = stranger();
+  const records = sqliteRecords({ database });
+  try {
+    await records.open();
+    await records.acquire('key', 'owner', '', HOUR);
+    await records.complete('key', 'owner', 1, 366 * 24 * HOUR);
+  } finally {
+    await records.close();
+  }
+  const lasting = database.prepare('SELECT 1 FROM idempotency_record WHERE expires_at > ?');
+  expect(lasting.all(Date.now() + 365 * 24 * HOUR)).toHaveLength(1);
 });
