@@ -1,9 +1,11 @@
+import { inspect } from 'node:util';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql from 'mysql2/promise';
 import { mysqlSchema, mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
 import { addressOf } from '../../../lib/stores/sql/sql-options.js';
+import { failureOf } from '../../support/failure.js';
 
 const connection = 'mysql://user:hunter2@localhost/app';
 
@@ -46,6 +48,15 @@ describe('mysqlStore()', () => {
   ])('refuses %j', (options, message) => {
     expect(problem(options)).toContain(message);
     expect(problem(options)).not.toContain('hunter2');
+  });
+
+  it('shows neither the password nor a key if mysql2 refuses the settings', async () => {
+    // mysql2 takes a string for the name of a profile, and quotes it in its error.
+    const store = mysqlStore({ connection: { uri: connection, ssl: 'key hunter2' } });
+    ends.push(() => store.close());
+    const error = inspect(await failureOf(store.open()), { depth: 20 });
+    expect(error).toContain('mysql2 refuses the connection');
+    expect(error).not.toContain('hunter2');
   });
 
   it.each([
