@@ -512,6 +512,11 @@ if (hasServer('redis')) {
       await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 
+    it('retains the token for a day by default', async () => {
+      await fencedKey(redis, OLD, 'balance').read('GET');
+      expect(Math.round((await redis.ttl('{balance}::fencing-token')) / 3_600)).toBe(24);
+    });
+
     it("applies the client's keyPrefix", async () => {
       const key = fencedKey(closing(new Redis(redisUrl, { keyPrefix: 'app:' }), 'quit'), OLD, '{a}:b');
       await key.read('GET');
