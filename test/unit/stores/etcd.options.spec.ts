@@ -39,6 +39,7 @@ describe('etcdStore()', () => {
     [{ hosts, credentials: { rootCertificate: Buffer.from('x') } }, "Use 'https:'"],
     [{ hosts: 'https://a:2379', credentials: { rootCertificate: 'pem' } }, 'must be a Buffer'],
     [{ hosts, auth: { username: 'app' } }, 'auth.password'],
+    [{ hosts, auth: { username: 'app', password: 1234 } }, 'auth.password is a number'],
     [{ hosts, auth: 'app:hunter2' }, 'auth is a string, but must be an object'],
     [{ hosts, options: 7 }, 'options is 7, but must be an object'],
     [{ hosts, prefix: '' }, "prefix is ''"],

@@ -69,7 +69,11 @@ const SHAPE = {
 } as const;
 
 const MAX_PREFIX_LENGTH = 200;
-const secretString = rules.secret<string>('a non-empty string', (value) => typeof value === 'string' && value !== '');
+const secretString = rules.must<string>('a non-empty string', (value) => {
+  if (typeof value === 'string' && value !== '') return undefined;
+  // YAML parses a password of digits as a number.
+  return typeof value === 'number' ? 'a number' : show(value);
+});
 const buffer = rules.secret<Buffer>('a Buffer', (value) => Buffer.isBuffer(value));
 
 const RULES = {
