@@ -64,6 +64,17 @@ it('does not revive a lock that has expired before the reply to its renewal is r
   expect(lock.held).toBe(false);
 });
 
+it.each([
+  ['a call', false],
+  ['a reentrant call', true],
+])("fails %s with onLost: 'throw' if maxHold ends while it blocks the event loop", async (_, isNested) => {
+  const { fleet, locks } = start();
+  const options = { maxHold: 100, reentrant: true, onLost: 'throw' } as const;
+  const call = () => locks.withLock('key', options, () => fleet.block(100)).catch((error: unknown) => error);
+  const outcome = await (isNested ? locks.withLock('key', { maxHold: 100 }, call) : call());
+  expect(outcome).toMatchObject({ code: 'LOCK_LOST' });
+});
+
 it('keeps others out until the release if the store still has a lease that counts as lost', async () => {
   const fleet = new VirtualFleet();
   const locks = fleet.start(fleet.remoteStore({ renewalReply: () => ({ delay: 0, lost: true }) }));
@@ -72,6 +83,15 @@ it('keeps others out until the release if the store still has a lease that count
   expect([lock.held, await fleet.start().tryAcquire('key')]).toEqual([false, null]);
   await lock.release();
   expect(await fleet.store.inspect('key')).toBeUndefined();
+});
+
+it('ends a lock with renew: false at its ttl although the store keeps it for a whole session', async () => {
+  const fleet = new VirtualFleet();
+  const acquire: LockStore['acquire'] = (request) => fleet.store.acquire({ ...request, ttl: 10 * ttl });
+  const locks = fleet.start(fleet.wrapStore({ acquire, renew: undefined }));
+  const { signal } = await locks.acquire('key', { ttl, renew: false });
+  await fleet.clock.advance(ttl);
+  expect([signal.aborted, await fleet.store.inspect('key')]).toEqual([true, undefined]);
 });
 
 it('renews each lock in its own store', async () => {
@@ -99,6 +119,16 @@ it('limits an extension to the ttl of an unconfirmed acquisition, which may stil
   const remaining = fleet.track(lock.value!.extend('1m'));
   await fleet.clock.advance(500);
   expect(remaining.value).toBeLessThan(ttl - 500);
+});
+
+it('limits an extension to the ttl of an unconfirmed renewal, which may still arrive', async () => {
+  const fleet = new VirtualFleet();
+  const remote = fleet.remoteStore({ renewalReply: (requested) => ({ delay: 0, lost: requested === ttl }) });
+  const lock = await fleet.start(remote).acquire('key', { ttl });
+  await fleet.clock.advance(ttl / 3 + 100);
+  const remaining = fleet.track(lock.extend('1m'));
+  await fleet.clock.advance(10);
+  expect(remaining.value).toBeLessThan(ttl);
 });
 
 it('reports a loss, and not an outage, if a lock expires while extend() gets no reply', async () => {

@@ -90,10 +90,29 @@ describe('readers of one process', () => {
     expect(second!.signal.aborted).toBe(true);
   });
 
-  it('get separate leases if their lease options differ', async () => {
-    await acquireTogether({}, { ttl: 5_000 }, { renew: false }, { minHold: 100 });
-    expect((await locks.inspect('key'))?.holders).toHaveLength(4);
+  it.each([{ ttl: 5_000 }, { renew: false }, { minHold: 100 }])(
+    'get a lease of their own with %j, whether they arrive first or later',
+    async (options) => {
+      await acquireTogether(options, {});
+      await acquireTogether({}, options);
+      expect((await locks.inspect('key'))?.holders).toHaveLength(4);
+    },
+  );
+
+  it('are all revoked when the application closes', async () => {
+    const readers = await acquireTogether({}, {});
+    await locks.runtime.engine.close(0);
+    expect(readers.map(({ signal }) => signal.aborted)).toEqual([true, true]);
+    expect(await fleet.store.inspect('key')).toBeUndefined();
   });
+});
+
+it.each<LockOptions>([{ mode: 'shared' }, { permits: 2 }])('minHold keeps a writer out after %j', async (options) => {
+  call(1, { ...options, minHold: 1_000 });
+  await fleet.clock.advance(ROUND_TRIP);
+  const writer = fleet.track(fleet.start().withLock('key', () => 'written'));
+  await fleet.clock.advance(2_000);
+  expect(writer).toEqual({ value: 'written', settledAt: ROUND_TRIP + 1_000 });
 });
 
 describe('permit waiters of one process', () => {
