@@ -305,24 +305,28 @@ describe('@DistributedLock on a service', () => {
       async *rows(): AsyncGenerator<string> {
         yield* slowly();
       }
+      @DistributedLock('report', { abortOnDisconnect: true })
+      async *report(): AsyncGenerator<string> {
+        yield* slowly();
+      }
     }
     const { it: service, locks } = await start(Service);
     const held = async () => (await locks.list()).map(({ key }) => key).sort();
     const leave = (iterator: AsyncGenerator<string>, step: Promise<unknown>) => Promise.all([step, iterator.return(0)]);
-    const [feed, queuedFeed, rows] = [service.feed(), service.feed(), service.rows()];
-    const steps = [feed.next(), queuedFeed.next(), rows.next()] as const;
-    await until(async () => (await held()).length === 2);
+    const [feed, queuedFeed, rows, report] = [service.feed(), service.feed(), service.rows(), service.report()];
+    const steps = [feed.next(), queuedFeed.next(), rows.next(), report.next()] as const;
+    await until(async () => (await held()).length === 3);
 
     const ended = [
       { done: true, value: undefined },
       { done: true, value: 0 },
     ];
-    const leavingRows = leave(rows, steps[2]);
+    const finishing = [leave(rows, steps[2]), leave(report, steps[3])];
     expect(await leave(queuedFeed, steps[1])).toEqual(ended);
     expect(await leave(feed, steps[0])).toEqual(ended);
-    expect(await held()).toEqual(['rows']);
+    expect(await held()).toEqual(['report', 'rows']);
     gate.open();
-    expect(await leavingRows).toEqual([{ done: false, value: 'late' }, ended[1]]);
+    for (const each of finishing) expect(await each).toEqual([{ done: false, value: 'late' }, ended[1]]);
     expect(await held()).toEqual([]);
   }, 20_000);
 

@@ -457,6 +457,15 @@ describe('@OnOneInstance with other timers', () => {
     await elapse(35 * MINUTE);
     expect(runs).toHaveLength(expected);
   });
+
+  it('@Interval runs once per period on instances that start far apart', async () => {
+    const job = jobWith(Interval(10 * MINUTE), OnOneInstance());
+    await instance('a', [job]);
+    await elapse(9 * MINUTE);
+    await instance('b', [job]);
+    await elapse(20.5 * MINUTE);
+    expect(runs).toEqual(['a', 'a']);
+  });
 });
 
 describe('@WithoutOverlapping', () => {

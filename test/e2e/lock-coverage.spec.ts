@@ -12,7 +12,7 @@ import {
   type Provider,
 } from '@nestjs/common';
 import { APP_INTERCEPTOR, ExternalContextCreator } from '@nestjs/core';
-import { Test } from '@nestjs/testing';
+import { Test, type TestingModule } from '@nestjs/testing';
 import fc from 'fast-check';
 import { AsyncResource } from 'node:async_hooks';
 import {
@@ -217,6 +217,23 @@ describe('a handler among interceptors', () => {
     await app.close();
   });
 
+  it.each(Object.keys(TRANSACTIONS))("fails with onLost: 'throw' after a loss during its commit: %s", async (form) => {
+    const commit = async () => void (await app.get(LockService).forceRelease('account'));
+    @Injectable()
+    class Accounts {
+      @DistributedLock('account', { onLost: 'throw' })
+      @UseInterceptors({ intercept: (_context, next) => TRANSACTIONS[form]!(next, commit) })
+      async deposit(): Promise<void> {}
+    }
+    const app: TestingModule = await Test.createTestingModule({ imports: [lockModule()], providers: [Accounts] })
+      .setLogger(silent)
+      .compile();
+    const accounts = app.get(Accounts);
+    const handler = app.get(ExternalContextCreator).create(accounts, accounts.deposit, 'deposit');
+    await expect(handler()).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    await app.close();
+  });
+
   it('runs the stream that it returns under its lock, which the interceptors do not inherit', async () => {
     const seen: unknown[] = [];
     const record = () => void seen.push(app.get(LockService).current()?.key);
@@ -361,6 +378,11 @@ describe('the Observable of a service whose subscriber leaves', () => {
       return defer(() => elapse(100));
     }
 
+    @DistributedLock('key', { abortOnDisconnect: true })
+    abortableStep(): Observable<void> {
+      return defer(() => elapse(100));
+    }
+
     @DistributedLock('key', { endless: true })
     feed(): Observable<void> {
       return NEVER;
@@ -369,6 +391,7 @@ describe('the Observable of a service whose subscriber leaves', () => {
 
   it.each([
     ['step', false],
+    ['abortableStep', false],
     ['feed', true],
   ] as const)('%s() has released its lock right away: %s', async (name, isFree) => {
     const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Feeds] })

@@ -19,11 +19,12 @@ import {
   type MicroserviceOptions,
 } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
-import { firstValueFrom, from, lastValueFrom, Observable, throwError, toArray } from 'rxjs';
+import { firstValueFrom, from, lastValueFrom, map, Observable, throwError, toArray } from 'rxjs';
 import {
   DistributedLock,
   LockInterceptor,
   LockService,
+  type Lock,
   type LockContendedError,
   type LockModuleOptions,
   type LockStore,
@@ -156,6 +157,18 @@ class Orders {
   }
 }
 
+@Controller()
+@UseInterceptors({ intercept: (_context, next) => next.handle().pipe(map(({ lock }: { lock: Lock }) => lock.held)) })
+class Intercepted {
+  @Inject(LockService) private readonly locks!: LockService;
+
+  @MessagePattern('intercepted')
+  @DistributedLock('intercepted')
+  async run(): Promise<object> {
+    return { lock: this.locks.current() };
+  }
+}
+
 let redis: RedisServer;
 if (hasServer('redis')) {
   beforeAll(async () => {
@@ -192,7 +205,7 @@ const log = new ErrorLog();
 async function serve(transport: MicroserviceOptions, options: Partial<LockModuleOptions> = {}) {
   const module = await Test.createTestingModule({
     imports: [lockModule(options)],
-    controllers: [Orders],
+    controllers: [Orders, Intercepted],
   })
     .setLogger(log)
     .compile();
@@ -290,6 +303,22 @@ describe.each(Object.entries(transports))('microservice handlers over %s', (_, m
     await completed;
     expect(values).toEqual([0, 1, 2]);
     expect(await free('stream')).toBe(true);
+  });
+
+  it('holds the lock of an undeclared stream whose subscriber has left until its step has ended', async () => {
+    const { free } = keysOf(app);
+    const orders = app.get(Orders);
+    const subscription = (await orders.undeclaredStream()).subscribe();
+    await orders.gate.reached;
+    subscription.unsubscribe();
+    await nextTurn();
+    expect(await free('stream')).toBe(false);
+    orders.gate.open();
+    await until(() => free('stream'));
+  });
+
+  it("holds the lock until the interceptors of the handler's class have finished", async () => {
+    expect(await ask('intercepted')).toBe(true);
   });
 
   it("fails with onLost: 'throw' if the release reveals a loss", async () => {
