@@ -136,6 +136,20 @@ it('does not run again after a body that completed without its lock', async () =
   await expect(payments.pay('1')).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
 });
 
+it('runs again after a body that stopped because it had lost its lock', async () => {
+  const body = jest
+    .fn(async () => 'paid')
+    .mockImplementationOnce(async () => {
+      const locks = app!.get(LockService);
+      await locks.forceRelease('stock');
+      locks.current()!.throwIfLost();
+      return 'paid without the lock';
+    });
+  const payments = await start([Idempotent('pay:<id>'), DistributedLock('stock')], body);
+  await expect(payments.pay('1')).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  expect(await payments.pay('1')).toBe('paid');
+});
+
 it.each<[string, () => unknown[], string]>([
   ['@Transactional above it', () => [Transactional(), Idempotent('pay:<0>')], 'Use the order'],
   [

@@ -165,6 +165,12 @@ describe('an operation', () => {
     expect(() => handlerWith(use)).toThrow(message);
   });
 
+  it('refuses a list of keys, of which the first could be that of another call', async () => {
+    const Handler = handlerWith([(id: string) => ['tenant', id] as never, { name: 'pay' }]);
+    const app = await start({ providers: [Handler] });
+    await expect(app.get(Handler).handle('1')).rejects.toThrow('the call has several keys');
+  });
+
   it('frees its own record, in its own store, after a lost reply', async () => {
     const other = memoryRecords();
     const acquire = other.acquire.bind(other);

@@ -148,6 +148,18 @@ describe('a stored result', () => {
     expect(contents.size).toBe(2);
   });
 
+  it('is encrypted if it is an exception', async () => {
+    const records = memoryRecords();
+    const idempotency = await service({ records, encryption: { keys: { k1: Buffer.alloc(32, 1) }, current: 'k1' } });
+    const call = () =>
+      idempotency.run('k', { storeIf: () => true }, () => Promise.reject(new ConflictException('secret')));
+    await expect(call()).rejects.toThrow('secret');
+    await expect(call()).rejects.toThrow('secret');
+    await expect((await service({ records })).run('k', () => 'again')).rejects.toMatchObject({
+      detail: expect.stringContaining('no encryption key'),
+    });
+  });
+
   it.each<[string, (tag: Buffer) => Buffer]>([
     ['changed', (tag) => Buffer.from(tag.map((byte) => byte ^ 1))],
     ['truncated to 12 bytes', (tag) => tag.subarray(0, 12)],
@@ -341,6 +353,16 @@ describe('in a request', () => {
     const { post } = await listen();
     const upload = async (text: string) => (await post('files', formOf('file', 'a.txt', text))).status;
     expect([await upload('one'), await upload('one'), await upload('two')]).toEqual([201, 201, 422]);
+  });
+
+  it('the fields beside an upload are compared too', async () => {
+    const { post } = await listen();
+    const upload = async (account: string) => {
+      const form = formOf('file', 'a.txt', 'one');
+      form.set('account', account);
+      return (await post('files', form)).status;
+    };
+    expect([await upload('ann'), await upload('ann'), await upload('bob')]).toEqual([201, 201, 422]);
   });
 
   it('an upload to one of several fields is compared by field, name and content', async () => {

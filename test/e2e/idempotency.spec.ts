@@ -191,6 +191,35 @@ describe('IdempotencyService', () => {
     expect(await Promise.all([first, other.run('k', () => 'again')])).toEqual(['first', 'first']);
   });
 
+  it('renews the key for a whole lockTtl', async () => {
+    const records = memoryRecords();
+    const [one, other] = [await service({ records, lockTtl: '30s' }), await service({ records })];
+    const first = one.run('k', () => elapse(39_000, 'first'));
+    await elapse(11_000);
+    jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
+    expect(await Promise.all([first, other.run('k', () => 'again')])).toEqual(['first', 'first']);
+  });
+
+  it('keeps the key while it retries the write of the record', async () => {
+    const records = memoryRecords();
+    const complete = jest.spyOn(records, 'complete').mockRejectedValue(new Error('connection lost'));
+    const [one, other] = [await service({ records, lockTtl: '9s' }), await service({ records })];
+    const calls = [one.run('k', () => elapse(2_500, 'first')), other.run('k', () => 'again')];
+    await elapse(10_500);
+    complete.mockRestore();
+    expect(await Promise.all(calls)).toEqual(['first', 'first']);
+  });
+
+  it('escapes control characters of a key and of a result in the log', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    const records = memoryRecords();
+    jest.spyOn(records, 'complete').mockRejectedValueOnce(new Error('connection lost'));
+    const serialize = () => Promise.reject(new Error('bad\nforged'));
+    await (await service({ records })).run('k\nforged', { serialize, deserialize: () => 1 }, () => 1);
+    const escaped = expect.stringContaining('\\u000aforged');
+    expect(warn.mock.calls).toEqual([[escaped], [escaped]]);
+  });
+
   it('retries a failed write of the record as the same owner', async () => {
     const records = memoryRecords();
     const complete = jest.spyOn(records, 'complete').mockRejectedValueOnce(new Error('connection lost'));
@@ -219,15 +248,16 @@ describe('IdempotencyService', () => {
     expect(await Promise.all([first, second])).toEqual(['paid 5', 'paid 9']);
   });
 
-  it('retains the result of a call that lost its lease if no other took over, and warns', async () => {
+  it('retains the result and the payload of a call that lost its lease if no other took over, and warns', async () => {
     using warn = jest.spyOn(Logger.prototype, 'warn');
     const records = memoryRecords();
     jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
     const idempotency = await service({ records, lockTtl: 100 });
-    await idempotency.run('k', () => elapse(300, 'first'));
+    await idempotency.run('k', { fingerprint: 5 }, () => elapse(300, 'first'));
     expect(warn).toHaveBeenCalledWith(expect.stringContaining('the lease expired'));
     await elapse(60_000);
-    expect(await idempotency.run('k', () => 'again')).toBe('first');
+    await expect(idempotency.run('k', () => 'again')).rejects.toBeInstanceOf(IdempotencyMismatchError);
+    expect(await idempotency.run('k', { fingerprint: 5 }, () => 'again')).toBe('first');
   });
 
   it('refuses to replay cookies', async () => {
@@ -426,6 +456,7 @@ describe('@Idempotent', () => {
       expect(await post('x', 'k', 'ann')).toEqual([202, '/orders/x/1', null, { id: 1, user: 'ann' }]);
       expect(await post('x', 'k', 'ann', { b: 2, a: 1 })).toEqual([202, '/orders/x/1', 'true', { id: 1, user: 'ann' }]);
       expect((await post('x', 'k', 'bob'))[3]).toEqual({ id: 2, user: 'bob' });
+      expect((await post('x', 'k', 'Ann'))[3]).toEqual({ id: 3, user: 'Ann' });
       expect((await post('x', 'k', 'ann', { other: 1 }))[0]).toBe(422);
       expect((await post('y', 'k', 'ann'))[0]).toBe(422);
       expect((await post('x', undefined, 'ann'))[0]).toBe(400);

@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -111,6 +112,14 @@ describe('within one transaction', () => {
     const call = () => onceInTransaction(first, 'k', () => new User('secret'));
     expect(await call()).toStrictEqual({ first: true, result: new User('secret') });
     expect(await call()).toStrictEqual({ first: false, result: undefined });
+  });
+
+  it('escapes control characters of the key in its warning', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+    // The warning is logged once for each class.
+    class Invoice extends User {}
+    await onceInTransaction(first, 'k\nforged', () => new Invoice('secret'));
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('"k\\u000aforged"'));
   });
 
   it('refuses what serialize returns unless it is plain data, and does not run again unless the caller rolls back', async () => {
