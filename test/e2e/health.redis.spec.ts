@@ -114,6 +114,13 @@ describe('LockHealthIndicator', () => {
     expect(lines.join()).not.toContain(PASSWORD);
   });
 
+  it('does not send the message of an error that has no code', async () => {
+    const store = memoryStore();
+    await start({ store });
+    store.inspect = () => Promise.reject(new Error(PASSWORD));
+    expect((await check()).locks).toMatchObject({ stores: { default: down('memory', 'UNAVAILABLE') } });
+  });
+
   it('checks only the named store', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });
     await server.kill();

@@ -390,11 +390,13 @@ describe.each([
     });
   }
 
-  it('reports a store that does not respond', async () => {
+  it('reports a store that does not respond, without the message of its error', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     const down = async () => Promise.reject(Object.assign(new Error(SECRET), { code: 'ECONNREFUSED' }));
     store.list = down;
     expect((await state({ prefix: 'order:' })).locks).toEqual({ unavailable: 'ECONNREFUSED' });
+    store.list = () => Promise.reject(new Error(SECRET));
+    expect((await state({ prefix: 'order' })).locks).toEqual({ unavailable: 'no response' });
   });
 });
 
