@@ -350,6 +350,7 @@ describe('@OnOneInstance with @Cron', () => {
     await instance('a', [Report], { store: storeWith(connection) });
     await elapse(MINUTE);
     expect(runs).toEqual(['a']);
+    expect(await storedKeys()).toMatchObject([{ label: 'a' }]);
   });
 
   it('does not call the decorators above it for a skipped tick', async () => {

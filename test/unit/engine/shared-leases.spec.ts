@@ -63,6 +63,14 @@ describe('readers of one process', () => {
     expect(writer).toEqual({ value: 'written', settledAt: ROUND_TRIP + 100 });
   });
 
+  it('are not overtaken by a later writer through a hand-off', async () => {
+    call(1, {});
+    await fleet.clock.advance(ROUND_TRIP);
+    const [[reader], [writer]] = [call(1, shared), call(1, {})];
+    await fleet.clock.advance(1_000);
+    expect(reader!.settledAt).toBeLessThan(writer!.settledAt!);
+  });
+
   it('keep the key until the last of them releases it', async () => {
     const [first, second] = await acquireTogether({}, {});
     expect(await first!.release()).toBe(true);
