@@ -2,6 +2,7 @@ import {
   Controller,
   HostParam,
   HttpCode,
+  Param,
   Post,
   Query,
   UseInterceptors,
@@ -67,6 +68,13 @@ class Payments {
   @Idempotent(() => 'one', { name: 'validated' })
   async validated(@Query({ transform: () => gate.pass() }) _query: unknown) {
     runs += 1;
+  }
+
+  @Post('folders/:id')
+  @Idempotent('folder:<id>')
+  async folder(@Param('id') id: string): Promise<string[]> {
+    runs += 1;
+    return id === 'root' ? [id] : [id, ...(await this.folder('root'))];
   }
 
   @Post('accepted')
@@ -146,6 +154,11 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
   it('keeps two routes apart when they receive the same key', async () => {
     expect((await post('pay')).body).toEqual({ paid: 1 });
     expect((await post('refund')).body).toEqual({ refunded: 2 });
+  });
+
+  it('gives a call that a handler makes to itself its own key', async () => {
+    for (const id of ['a', 'b']) expect((await post(`folders/${id}`)).body).toEqual([id, 'root']);
+    expect(runs).toBe(3);
   });
 
   it('keeps two versions of a route apart', async () => {

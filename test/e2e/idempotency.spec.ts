@@ -210,14 +210,41 @@ describe('IdempotencyService', () => {
     expect(await Promise.all(calls)).toEqual(['first', 'first']);
   });
 
-  it('escapes control characters of a key and of a result in the log', async () => {
+  it('escapes control characters of keys, errors and records in the log', async () => {
     using warn = jest.spyOn(Logger.prototype, 'warn');
+    using error = jest.spyOn(Logger.prototype, 'error');
+    const forged = 'x\nforged';
+    const fail = (): never => {
+      throw new Error(forged);
+    };
     const records = memoryRecords();
-    jest.spyOn(records, 'complete').mockRejectedValueOnce(new Error('connection lost'));
-    const serialize = () => Promise.reject(new Error('bad\nforged'));
-    await (await service({ records })).run('k\nforged', { serialize, deserialize: () => 1 }, () => 1);
-    const escaped = expect.stringContaining('\\u000aforged');
-    expect(warn.mock.calls).toEqual([[escaped], [escaped]]);
+    const idempotency = await service({ records, lockTtl: 100 });
+    await records.acquire('unreadable', 'owner', '', 1_000);
+    await records.complete('unreadable', 'owner', `${forged}.a.b.c`, 1_000);
+    await expect(idempotency.run('unreadable', () => 1)).rejects.toThrow();
+    jest.spyOn(records, 'complete').mockRejectedValue(new Error(forged));
+    await idempotency.run(forged, { storeIf: fail, serialize: fail, deserialize: fail }, () => 1);
+    const lines = (...parts: string[]) =>
+      parts.map((part) => [expect.stringMatching(`^.*${part}.*\\\\u000aforged.*$`)]);
+    expect(warn.mock.calls).toEqual(lines('cannot be read', 'cannot be replayed', 'did not confirm'));
+    expect(error.mock.calls).toEqual(lines('storeIf failed', 'could not be stored'));
+  });
+
+  it.each([false, null, { ok: false }])('records %j as a success', async (result) => {
+    const idempotency = await service();
+    await idempotency.run('k', () => result);
+    expect(await idempotency.run('k', () => 'again')).toEqual(result);
+  });
+
+  it('does not free the key of a call that is still running when the application has closed', async () => {
+    const records = memoryRecords();
+    const other = await service({ records });
+    const app = await (await start({ records, shutdownTimeout: 0 }, {})).init();
+    const first = app.get(IdempotencyService).run('k', () => elapse(5_000));
+    await elapse(10);
+    await app.close();
+    await expect(other.run('k', { wait: 0 }, () => 'again')).rejects.toBeInstanceOf(IdempotencyConflictError);
+    await first;
   });
 
   it('retries a failed write of the record as the same owner', async () => {
@@ -443,7 +470,11 @@ describe('@Idempotent', () => {
       closing.unshift(() => app.close());
       const url = await app.getUrl();
       const post = async (path: string, key: string | undefined, user: string, body: unknown = { a: 1, b: 2 }) => {
-        const headers = { 'content-type': 'application/json', user, ...(key && { 'Idempotency-Key': key }) };
+        const headers = {
+          'content-type': 'application/json',
+          user,
+          ...(key !== undefined && { 'Idempotency-Key': key }),
+        };
         const response = await fetch(`${url}/orders/${path}`, { method: 'POST', headers, body: JSON.stringify(body) });
         const { status } = response;
         return [
@@ -459,7 +490,7 @@ describe('@Idempotent', () => {
       expect((await post('x', 'k', 'Ann'))[3]).toEqual({ id: 3, user: 'Ann' });
       expect((await post('x', 'k', 'ann', { other: 1 }))[0]).toBe(422);
       expect((await post('y', 'k', 'ann'))[0]).toBe(422);
-      expect((await post('x', undefined, 'ann'))[0]).toBe(400);
+      for (const key of [undefined, '']) expect((await post('x', key, 'ann'))[0]).toBe(400);
     },
   );
 });

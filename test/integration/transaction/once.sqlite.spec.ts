@@ -97,6 +97,12 @@ describe('within one transaction', () => {
     expect(results).toEqual([0, 0, 61]);
   });
 
+  it('keeps one key in two tables apart', async () => {
+    for (const statement of sqliteSchema({ feature: 'once', table: 'refunds' })) first.exec(statement);
+    await onceInTransaction(first, 'k', () => 'paid');
+    expect((await onceInTransaction(first, 'k', { table: 'refunds' }, () => 'refunded')).result).toBe('refunded');
+  });
+
   it('runs a nested call with another key', async () => {
     const { result } = await onceInTransaction(first, 'a', () => onceInTransaction(first, 'b', () => 1));
     expect(result).toEqual({ first: true, result: 1 });
