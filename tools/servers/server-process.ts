@@ -38,8 +38,8 @@ export class ServerProcess {
     const program = isAbsolute(name) ? name : binary(name);
     const started = spawn('/bin/sh', ['-c', UNTIL_END_OF_INPUT, 'sh', program, ...args], {
       ...options,
-      // In our process group, a paused server would receive SIGHUP and SIGCONT when the shell of a background run exits.
-      // ZooKeeper and etcd would then end. Outside it, Ctrl-C does not reach the server, but ends its input.
+      // In our process group, a paused server would get SIGHUP and SIGCONT when the shell of a background run exits,
+      // and ZooKeeper and etcd would end. Outside it, Ctrl-C does not reach the server, but ends its input.
       detached: true,
       stdio: 'pipe',
     });
