@@ -11,7 +11,8 @@ const { acquired } = await store.acquire({
   owner: String(index).padStart(32, '0'),
   label: 'thread',
   mode: { kind: 'exclusive', limit: 1 },
-  ttl: 10_000,
+  // The other thread compiles its modules first, which can take many seconds on a busy machine.
+  ttl: 600_000,
   wait: false,
   signal: new AbortController().signal,
   onStatus: () => undefined,
