@@ -24,7 +24,7 @@ export function validity(suite: ConformanceSuite): void {
             const checks = (await prepare(context, store, grant, count)).map(async ({ send, ttl }) => {
               const start = performance.now();
               const hold = await send(ttl);
-              assert.ok(hold.validUntil > start + ttl / 4, `${name} leaves little of its ttl`);
+              assert.ok(hold.validUntil > start + ttl / 2, `${name} should be valid for most of its ttl`);
               await assertGranted(store, hold, ttl, name);
             });
             await Promise.all(checks);
