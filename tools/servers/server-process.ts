@@ -39,7 +39,7 @@ export class ServerProcess {
     const started = spawn('/bin/sh', ['-c', UNTIL_END_OF_INPUT, 'sh', program, ...args], {
       ...options,
       // In our process group, a paused server would get SIGHUP and SIGCONT when the shell of a background run exits,
-      // and ZooKeeper and etcd would end. Outside it, Ctrl-C does not reach the server, but ends its input.
+      // and ZooKeeper and etcd would exit. Ctrl-C does not reach a detached server, so the script kills it instead.
       detached: true,
       stdio: 'pipe',
     });
