@@ -8,6 +8,11 @@ export function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
+/** Blocks the event loop for `ms` of real time. */
+export function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 /** Polls until `condition` is true, in real or virtual time. The timeout only gives a failure a useful message. */
 export async function until(condition: () => boolean | Promise<boolean>, timeout = 20_000): Promise<void> {
   const deadline = performance.now() + timeout;

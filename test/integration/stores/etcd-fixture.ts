@@ -3,7 +3,10 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Server } from 'node:net';
 import { afterAll, afterEach, beforeEach } from '@jest/globals';
 import { Etcd3, type IKeyValue } from 'etcd3';
+import { EtcdDialect } from '../../../lib/stores/coordination/etcd/etcd-dialect.js';
+import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-options.js';
 import { etcdStore, type EtcdLockStore, type EtcdStoreOptions } from '../../../lib/stores/coordination/etcd/index.js';
+import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { EtcdBackend } from '../../support/stores/etcd-backend.js';
 import { request } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
@@ -38,6 +41,16 @@ export async function open(options: Partial<EtcdStoreOptions> = {}): Promise<Etc
   ends.push(() => store.close());
   await store.open();
   return store;
+}
+
+/** Opens a store, and also returns its dialect, through which a test can reach the sessions. */
+export async function openWithDialect(options: Partial<EtcdStoreOptions> = {}) {
+  const settings = readEtcdOptions({ hosts: backend.url, prefix, ...options });
+  const dialect = new EtcdDialect(settings);
+  const store = new QueueStore(dialect, settings);
+  ends.push(() => store.close());
+  await store.open();
+  return { store, dialect };
 }
 
 /** Returns the keys in etcd, in creation order. */

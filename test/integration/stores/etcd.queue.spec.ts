@@ -1,10 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService } from '../../../lib/index.js';
-import { EtcdDialect } from '../../../lib/stores/coordination/etcd/etcd-dialect.js';
-import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-options.js';
 import { type EtcdLockStore } from '../../../lib/stores/coordination/etcd/index.js';
-import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
@@ -19,6 +16,7 @@ import {
   key,
   SHORT_TTL,
   open,
+  openWithDialect,
   entries,
   leases,
   queue,
@@ -69,11 +67,7 @@ describe('the data in etcd', () => {
   it('is cleaned up after hundreds of single-use keys, with and without waiting', async () => {
     // The server is healthy, so the test waits however long the replies take.
     const patient = { commandTimeout: '20s' } as const;
-    const settings = readEtcdOptions({ hosts: backend.url, prefix, pollInterval: '1h', ...patient });
-    const dialect = new EtcdDialect(settings);
-    const a = new QueueStore(dialect, settings);
-    ends.push(() => a.close());
-    await a.open();
+    const { store: a, dialect } = await openWithDialect({ pollInterval: '1h', ...patient });
     const counted = new CountedEtcd(ownClient());
     const b = await open({ client: counted, ...patient });
     const before = await leases();

@@ -1,10 +1,7 @@
 import { type EventEmitter } from 'node:events';
 import { describe, expect, it, jest } from '@jest/globals';
 import type { IKeyValue } from 'etcd3';
-import { EtcdDialect } from '../../../lib/stores/coordination/etcd/etcd-dialect.js';
-import { readEtcdOptions } from '../../../lib/stores/coordination/etcd/etcd-options.js';
 import type { EtcdTxn } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
-import { QueueStore } from '../../../lib/stores/coordination/queue-store.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
@@ -20,22 +17,13 @@ import {
   SHORT_TTL,
   SHORT_TIMEOUT,
   open,
+  openWithDialect,
   entries,
   queue,
   granted,
   portOf,
   ownClient,
 } from './etcd-fixture.js';
-
-/** Opens a store whose dialect the test can reach. */
-async function openWithDialect() {
-  const settings = readEtcdOptions({ hosts: backend.url, prefix });
-  const dialect = new EtcdDialect(settings);
-  const store = new QueueStore(dialect, settings);
-  ends.push(() => store.close());
-  await store.open();
-  return { store, dialect };
-}
 
 describe('when the session ends', () => {
   it('does not grant a key whose entry was confirmed too late, and acquires it again', async () => {

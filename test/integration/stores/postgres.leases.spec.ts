@@ -17,7 +17,7 @@ import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { until } from '../../support/time.js';
+import { block, until } from '../../support/time.js';
 import { Fleet } from './postgres-fleet.js';
 import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
 
@@ -288,7 +288,7 @@ describe('a pool of one connection', () => {
     const timeout = 1_500;
     const connection = await clientPool().connect(TIMEOUTS.connectTimeout);
     const reply = connection.query('SELECT 1', [], timeout).finally(() => connection.release());
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, timeout + 200);
+    block(timeout + 200);
     expect((await reply).rows).toHaveLength(1);
   });
 

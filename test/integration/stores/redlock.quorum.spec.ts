@@ -15,7 +15,7 @@ import {
   untilAllVote,
 } from '../../support/stores/redis/redlock-fixture.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { nextTurn, until } from '../../support/time.js';
+import { block, nextTurn, until } from '../../support/time.js';
 import { faultSeed, SeededRandom } from '../../support/workers/seeded-random.js';
 
 const fixture = new RedlockFixture();
@@ -286,7 +286,7 @@ describe('the validity of a lock', () => {
       backend.nodes.map((node) => fixture.peek(node)),
     );
     const asked = store.acquire(request('blocked', { ttl: 300 }));
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    block(400);
     await expect(asked).rejects.toMatchObject({ code: 'LOCK_STORE' });
   });
 

@@ -121,10 +121,6 @@ interface Secret {
   getSessionPassword(): Buffer;
 }
 
-export function block(duration: number): void {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, duration);
-}
-
 export async function proxy(): Promise<TcpProxy> {
   const [host, port] = backend.directUrl.split(':');
   const started = await TcpProxy.start(Number(port), host);

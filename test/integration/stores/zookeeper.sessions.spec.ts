@@ -9,7 +9,7 @@ import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-
 import { newOwner, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TICK_TIME, ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
-import { until } from '../../support/time.js';
+import { block, until } from '../../support/time.js';
 import {
   backend,
   cleanUps,
@@ -22,7 +22,6 @@ import {
   engine,
   client,
   entries,
-  block,
   proxy,
   bound,
 } from './zookeeper-fixture.js';

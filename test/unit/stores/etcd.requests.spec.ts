@@ -4,7 +4,7 @@ import { EtcdEndpoints, type EtcdClient } from '../../../lib/stores/coordination
 import { failureOf, toLockError, unreached } from '../../../lib/stores/coordination/etcd/etcd-errors.js';
 import { EtcdRequests, mayHaveBeenApplied } from '../../../lib/stores/coordination/etcd/etcd-requests.js';
 import { FakeEtcd } from '../../support/fakes/fake-etcd.js';
-import { elapse, until } from '../../support/time.js';
+import { block, elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
@@ -66,7 +66,7 @@ describe('requests', () => {
         () => new Promise((resolve) => setImmediate(() => resolve('reply'))),
         100,
       );
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
+      block(300);
       expect(await result).toMatchObject({ reply: 'reply', repeated: false });
     }),
   );

@@ -11,7 +11,7 @@ import { ReplicaConfirmations } from '../../../lib/stores/redis/store/redis-repl
 import { lockBatch } from '../../../lib/stores/redis/store/redis-scripts.js';
 import { failureOf } from '../../support/failure.js';
 import { newOwner } from '../../support/stores/requests.js';
-import { elapse, until } from '../../support/time.js';
+import { block, elapse, until } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
@@ -410,7 +410,7 @@ it(
     driver.respond = () => Promise.resolve(1);
     const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
     driver.respond = () => later(30, () => [1]);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    block(400);
     expect(await Promise.all(released)).toEqual([true, true]);
   }),
 );
