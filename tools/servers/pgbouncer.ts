@@ -13,6 +13,8 @@ export interface PgBouncerOptions {
   readonly poolSize?: number;
   /** Whether it uses its idle connections in turn, instead of the most recent one. */
   readonly roundRobin?: boolean;
+  /** The password that it requires of clients. Default: none. */
+  readonly password?: string;
 }
 
 /** A pgbouncer of one's own, on a free port. */
@@ -23,12 +25,13 @@ export class PgBouncer {
     readonly url: string,
   ) {}
 
-  static async start({ target, mode, poolSize = 20, roundRobin = false }: PgBouncerOptions): Promise<PgBouncer> {
+  static async start(options: PgBouncerOptions): Promise<PgBouncer> {
+    const { target, mode, poolSize = 20, roundRobin = false, password = '' } = options;
     const { hostname, port: targetPort, username, pathname } = new URL(target);
     const folder = serverFolder('pgbouncer-test-');
     const port = await freePort();
     const users = join(folder, 'users.txt');
-    writeFileSync(users, `"${username}" ""\n`);
+    writeFileSync(users, `"${username}" "${password}"\n`);
     const config = join(folder, 'pgbouncer.ini');
     writeFileSync(
       config,
@@ -39,7 +42,7 @@ export class PgBouncer {
         'listen_addr = 127.0.0.1',
         `listen_port = ${port}`,
         'unix_socket_dir =',
-        'auth_type = trust',
+        `auth_type = ${password ? 'scram-sha-256' : 'trust'}`,
         `auth_file = ${users}`,
         `pool_mode = ${mode}`,
         `default_pool_size = ${poolSize}`,
@@ -50,7 +53,8 @@ export class PgBouncer {
     );
     const running = new ServerProcess('pgbouncer', [config], { ...serverUser(), cwd: folder });
     await running.until(() => isListening(port));
-    return new PgBouncer(running, folder, `postgres://${username}@127.0.0.1:${port}${pathname}`);
+    const login = password ? `${username}:${password}` : username;
+    return new PgBouncer(running, folder, `postgres://${login}@127.0.0.1:${port}${pathname}`);
   }
 
   get log(): string {

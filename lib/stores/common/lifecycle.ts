@@ -1,6 +1,6 @@
 import type { LockStoreError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
-import { closedError, notOpenError } from './store-errors.js';
+import { asOpenError, closedError, notOpenError } from './store-errors.js';
 
 /** The context of an attempt to open a store. */
 export interface Opening {
@@ -60,7 +60,7 @@ export class Lifecycle<T> {
       this.#opened = { resources: await opening };
     } catch (error) {
       if (this.#opening === opening) this.#opening = undefined;
-      throw error;
+      throw asOpenError(error);
     }
   }
 

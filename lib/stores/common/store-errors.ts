@@ -9,6 +9,19 @@ export function notOpenError(name: string): LockStoreError {
   return new LockStoreError(`the ${name} store is not open`);
 }
 
+/**
+ * Marks the error of a start-up as not retryable if Node.js has refused an option: a file that cannot be read, a value
+ * of the wrong type, or a malformed key or certificate. Clients use these only when they connect.
+ */
+export function asOpenError(error: unknown): unknown {
+  if (!(error instanceof LockStoreError)) return error;
+  const { code, syscall } = Object(error.cause) as NodeJS.ErrnoException;
+  // ENOENT is also the error of a Unix socket on which the server does not listen yet.
+  const refusals = syscall === 'open' ? /^(ENOENT|EACCES)$/ : /^ERR_(INVALID_ARG|OSSL)_/;
+  if (!refusals.test(code ?? '')) return error;
+  return new LockStoreError(error.message, { cause: error.cause, retryable: false });
+}
+
 /** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
 export function asUnsent(error: unknown): unknown {
   if (isLockError(error) && !(error instanceof LockStoreError)) return error;

@@ -251,7 +251,7 @@ describe('a user with limited privileges', () => {
 });
 
 describe('a misconfigured application pool', () => {
-  const WITHIN = { code: 'LOCK_STORE', message: expect.stringContaining('within a transaction') };
+  const WITHIN = { code: 'LOCK_STORE', retryable: false, message: expect.stringContaining('within a transaction') };
 
   it.each(['SET autocommit = 0', 'START TRANSACTION'])('is rejected at start-up: %s', async (set) => {
     expect(await refusal({ pool: newPool({}, [set]) })).toMatchObject(WITHIN);

@@ -72,8 +72,10 @@ export class ZookeeperSessions {
       await unlessAborted(keeper.session(this.settings.connectTimeout), signal);
       await unlessAborted(probe(connection), signal);
     } catch (error) {
+      // If the server refuses the credentials, the request in flight reports only a connection loss.
+      const failure = connection.ended ?? toLockError(error, this.address);
       await connection.close(new LockStoreError(`zookeeper at ${this.address} could not be opened`));
-      throw toLockError(error, this.address);
+      throw failure;
     } finally {
       connection.onRetry = undefined;
     }

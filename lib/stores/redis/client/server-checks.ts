@@ -105,7 +105,7 @@ export async function requireSameDatabase(
     throw new LockStoreError(
       `redis at ${address}: the database of the client could not be checked: ${cause?.message}. ` +
         'Pass a client that is not subscribed, blocked or in a MULTI, such as client.duplicate(), or pass a url.',
-      { cause, retryable: !isPermanent(error) },
+      { cause, retryable: !isPermanent(error) && !/subscribe/i.test(String(cause)) },
     );
   }
   if (!(await renewProbe()))

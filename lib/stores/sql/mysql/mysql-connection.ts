@@ -64,6 +64,7 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
     throw new LockStoreError(
       `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
         "Switch autocommit on, on the server and in the pool's connection listeners, or pass connection instead of pool",
+      { retryable: false },
     );
   }
 }

@@ -7,6 +7,13 @@ const REASONS: Partial<Record<string, string>> = {
   '42P01': 'a table of the store does not exist',
 };
 
+/** Misconfigurations that only a message reveals: the errors of pg have no SQLSTATE, and PgBouncer's are all 08P01. */
+const REASONS_BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
+  [/client password must be a|^(SASL|password) authentication failed/, 'the login was refused'],
+  [/^no such database|^database ".*" does not exist/, 'the database does not exist'],
+  [/^The server does not support SSL|^unsupported startup parameter/, 'an option was refused'],
+];
+
 /** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code;
@@ -36,13 +43,23 @@ export function isReadOnly(error: unknown): boolean {
   return sqlState(error) === '25006';
 }
 
+/** Returns why a retry cannot succeed until the configuration changes, or `undefined` if it can. */
+function permanentReason(error: unknown): string | undefined {
+  const state = sqlState(error) ?? '';
+  // Class 28: invalid authorization.
+  if (state.startsWith('28')) return 'the login was refused';
+  // An unknown parameter or an invalid value is fatal only among the options of a new connection.
+  const { severity } = Object(error) as { severity?: unknown };
+  if (severity === 'FATAL' && (state === '42704' || state === '22023')) return 'an option was refused';
+  return REASONS[state] ?? REASONS_BY_MESSAGE.find(([pattern]) => pattern.test(detailOf(error)))?.[1];
+}
+
 /** Converts a driver error to a `LockError` that names the cause and says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const state = sqlState(error);
   const message = detailOf(error);
-  // Class 28: invalid authorization.
-  const reason = state?.startsWith('28') ? 'the login was refused' : REASONS[state ?? ''];
+  const reason = permanentReason(error);
   // Retryable, because the server may be read-only only for the duration of a failover.
   const advice = isReadOnly(error) ? READ_ONLY : undefined;
   const text = `PostgreSQL at ${address} failed: ${reason ? `${reason}: ` : ''}${message}${advice ? ` (${advice})` : ''}`;
