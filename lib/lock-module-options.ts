@@ -4,6 +4,7 @@ import { requireSupport } from './core/engine/backend.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from './core/engine/grace-period.js';
 import { DEFAULT_HAND_OFF } from './core/engine/hand-off.js';
 import type { LockTelemetry } from './core/engine/lock-telemetry.js';
+import { DEFAULT_STARTUP_TIMEOUT } from './core/engine/open-stores.js';
 import {
   DEFAULT_LOCK_OPTIONS,
   lockRulesExcept,
@@ -46,9 +47,13 @@ export interface LockModuleOptions extends Omit<
   /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
   readonly defaultStore?: string;
   /**
+   * How long the start-up retries a store that is unreachable or not ready. An attempt that is in progress at that time
+   * may finish. With `0`, there is one attempt. A wrong password, database or option is not retried. Default 30 s.
+   */
+  readonly startupTimeout?: Duration;
+  /**
    * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
-   * unreachable. It does not cover `IdempotencyModule`, which always opens its record stores at bootstrap. Default
-   * `false`.
+   * unreachable. `IdempotencyModule` has the same option for its record stores. Default `false`.
    */
   readonly lazyConnect?: boolean;
   /**
@@ -128,6 +133,7 @@ const RULES = {
   store: rules.optional(rules.store),
   stores: rules.optional(severalStores),
   defaultStore: rules.optional(rules.storeName),
+  startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
   lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   handOff: rules.withDefault(
@@ -149,7 +155,15 @@ const RULES = {
   ...LOCK_DEFAULTS,
 } satisfies RulesFor<LockModuleOptions & LockModuleExtras>;
 
-type Own = 'lazyConnect' | 'abortOnDisconnect' | 'shutdownTimeout' | 'handOff' | 'instance' | 'clock' | 'telemetry';
+type Own =
+  | 'startupTimeout'
+  | 'lazyConnect'
+  | 'abortOnDisconnect'
+  | 'shutdownTimeout'
+  | 'handOff'
+  | 'instance'
+  | 'clock'
+  | 'telemetry';
 
 export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;

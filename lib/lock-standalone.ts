@@ -29,7 +29,7 @@ export interface StandaloneLockService extends LockService, AsyncDisposable {
  * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores.
  *
  * @throws LockOptionsError if an option is invalid
- * @throws LockStoreError if a store cannot be reached, unless `lazyConnect` is set
+ * @throws LockStoreError if a store cannot be opened within `startupTimeout`, unless `lazyConnect` is set
  * @example
  * ```ts
  * await using locks = await createLockService({ store: redisStore({ url }) });

@@ -9,7 +9,7 @@ export async function startRuntime(
   options: ResolvedModuleOptions,
   logger: LoggerService | false,
 ): Promise<LockRuntime> {
-  const { stores, instance, handOff, lazyConnect, clock, telemetry, defaults } = options;
+  const { stores, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
   const engine = new LockEngine({ stores, label: instance, handOff, clock });
   if (logger) logLockEvents(engine.events, logger);
   publishLockEvents(engine.events);
@@ -19,6 +19,6 @@ export async function startRuntime(
     await engine.close(0);
     throw error;
   }
-  if (!lazyConnect) await engine.open();
+  if (!lazyConnect) await engine.open({ timeout: startupTimeout, logger: logger || undefined });
   return new LockRuntime(engine, defaults);
 }

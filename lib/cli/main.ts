@@ -95,7 +95,7 @@ async function main(args: string[]): Promise<number> {
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
   const store = await storeFromUrl(url, optionsIn(values.options));
-  const locks = await createLockService({ store, logger: false });
+  const locks = await createLockService({ store, logger: false, startupTimeout: 0 });
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
     if (command === 'jobs') return await jobs(locks, values.json);

@@ -1,4 +1,4 @@
-import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
+import type { Clock, RecordState, RecordWatch, Timer } from '../core/contract/index.js';
 import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
@@ -12,6 +12,7 @@ import {
 import { backoff, jitter } from '../utils/backoff.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import type { ReportOutage } from './outage-reporter.js';
+import type { RecordBackend } from './record-backend.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
@@ -85,7 +86,7 @@ export class CallQueue {
   /** @param onEmpty called when the last call has left; the queue must not be used afterwards */
   constructor(
     private readonly clock: Clock,
-    private readonly records: RecordStore,
+    private readonly backend: RecordBackend,
     private readonly key: string,
     private readonly onEmpty: () => void,
     private readonly reportOutage: ReportOutage,
@@ -136,6 +137,10 @@ export class CallQueue {
       if (this.#running !== undefined) this.#runningUntil = this.clock.now();
       this.#running = undefined;
       try {
+        if (!this.backend.isOpen) {
+          await this.backend.open();
+          continue;
+        }
         const isPushed = watch?.live ?? false;
         const found = await this.#acquire(next);
         if (found === undefined) continue;
@@ -149,7 +154,7 @@ export class CallQueue {
         if (found.state === 'completed') this.#replay(found);
         this.#setRunning(found.fingerprint);
         if (this.#waiters.size === 0) break;
-        watch ??= this.records.watch?.(this.key, () => this.#wakeSignal.notify());
+        watch ??= this.backend.store.watch?.(this.key, () => this.#wakeSignal.notify());
         await this.#wakeSignal.sleep(isPushed ? jitter(FALLBACK_POLL_MS) : backoff(polls, POLL_BACKOFF));
         polls += 1;
       } catch (error) {
@@ -166,10 +171,10 @@ export class CallQueue {
   async #acquire(waiter: QueuedCall): Promise<RecordState | undefined> {
     const { owner, fingerprint, lockTtl, abandon } = waiter.call;
     try {
-      const found = await this.records.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
+      const found = await this.backend.store.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
       if (found.state !== 'acquired' || !waiter.hasUnconfirmedRequest) return found;
       // The lease may date from the earlier request, and would then expire before its first renewal.
-      if (await this.records.extend(this.key, owner, lockTtl)) return found;
+      if (await this.backend.store.extend(this.key, owner, lockTtl)) return found;
       throw new LockStoreError('the lease expired before it was confirmed');
     } catch (error) {
       waiter.hasUnconfirmedRequest ||= !isUnsent(error);
@@ -185,7 +190,7 @@ export class CallQueue {
     for (const waiter of this.#waiters) {
       const { key, wait } = waiter.call;
       if (wait === 0 || waiter.isSurplus || !isRetryable(error))
-        this.#reject(waiter, this.reportOutage(this.records, key, error));
+        this.#reject(waiter, this.reportOutage(this.backend.store, key, error));
     }
   }
 
@@ -193,7 +198,7 @@ export class CallQueue {
   async #run(waiter: QueuedCall): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // The caller has gone while the request was in flight.
-      await this.records.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
+      await this.backend.store.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
     this.#remove(waiter);
@@ -257,8 +262,9 @@ export class CallQueue {
     if (isRunning && this.#failure === undefined)
       return new IdempotencyConflictError(key, now - since, isSurplus ? maxWaiters : undefined);
     const silentFor = Math.round(now - Math.max(since, this.#runningUntil));
-    const cause = this.#failure ?? new LockStoreError(`it did not respond within ${silentFor} ms`);
-    return this.reportOutage(this.records, key, cause);
+    const cause =
+      this.#failure ?? this.backend.lastOpenError ?? new LockStoreError(`it did not respond within ${silentFor} ms`);
+    return this.reportOutage(this.backend.store, key, cause);
   }
 
   #reject(waiter: QueuedCall, reason: unknown): void {

@@ -1,5 +1,6 @@
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
+import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/open-stores.js';
 import {
   hasMethod,
   isObject,
@@ -101,6 +102,18 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly replayHeaders?: readonly string[];
   /**
+   * How long the start-up retries a record store that is unreachable or not ready. An attempt that is in progress at
+   * that time may finish. With `0`, there is one attempt. A wrong password, database or option is not retried.
+   * @default '30s'
+   */
+  readonly startupTimeout?: Duration;
+  /**
+   * Whether to open each record store on first use instead of at bootstrap, so that the application starts even if one
+   * is unreachable. A call retries it for up to `wait`, as in any other outage.
+   * @default false
+   */
+  readonly lazyConnect?: boolean;
+  /**
    * How long a call may wait, and how long `app.close()` waits for calls in progress, once the shutdown has begun.
    * @default '8s'
    */
@@ -182,6 +195,8 @@ const MODULE_RULES = {
       `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
     );
   },
+  startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
+  lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),

@@ -1,7 +1,8 @@
 import { Logger } from '@nestjs/common';
-import { StoreUse, type RecordStore } from '../core/contract/index.js';
+import type { RecordStore } from '../core/contract/index.js';
 import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
+import { openStores } from '../core/engine/open-stores.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
@@ -33,6 +34,7 @@ import {
   type NotReplayable,
   type StoredOutcome,
 } from './outcome.js';
+import { RecordBackend } from './record-backend.js';
 import { RecordCodec } from './record-codec.js';
 import { RecordLease } from './record-lease.js';
 
@@ -83,21 +85,21 @@ export class IdempotencyRuntime {
   private readonly reportOutage = outageReporter(this.logger);
   private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly codec: RecordCodec;
-  private readonly stores = new Map<string, StoreUse<RecordStore>>();
+  private readonly backends = new Map<string, RecordBackend>();
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
   private gracePeriod: GracePeriod | undefined;
-  private opening: Promise<unknown> | undefined;
-  private isOpen = false;
-  private isClosed = false;
+  private starting: Promise<void> | undefined;
+  private readonly closing = new AbortController();
 
   constructor(readonly settings: IdempotencySettings) {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
-    for (const [name, records] of settings.records) this.stores.set(name, new StoreUse(records));
+    for (const [name, records] of settings.records)
+      this.backends.set(name, new RecordBackend(name, records, (warning) => this.logger.warn(warning)));
   }
 
   /**
@@ -139,7 +141,8 @@ export class IdempotencyRuntime {
     const recordKey = recordKeyOf(idempotentCall);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
-    const records = this.recordsOf(store, callSite);
+    const backend = this.backendOf(store, callSite);
+    const records = backend.store;
     const owner = ownerToken();
     const call: Call = {
       key,
@@ -159,11 +162,11 @@ export class IdempotencyRuntime {
         ),
     };
     // The factory or the hook of a provider can call before the module's own onModuleInit().
-    if (!this.isOpen && !this.isClosed) await this.open();
+    if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
     call.signal?.throwIfAborted();
-    if (this.isClosed) throw new LockShutdownError(key);
+    if (this.closing.signal.aborted) throw new LockShutdownError(key);
 
-    const turn = await this.queueFor(store, records, recordKey).join(call);
+    const turn = await this.queueFor(backend, recordKey).join(call);
     if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, callSite);
 
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
@@ -197,9 +200,9 @@ export class IdempotencyRuntime {
   }
 
   /** @throws LockOptionsError if the module has no such store */
-  recordsOf(name: string, callSite: string): RecordStore {
-    const records = this.stores.get(name)?.store;
-    if (records !== undefined) return records;
+  backendOf(name: string, callSite: string): RecordBackend {
+    const backend = this.backends.get(name);
+    if (backend !== undefined) return backend;
     const names = [...this.settings.records.keys()].join(', ');
     throw optionError(callSite, `there is no record store ${show(name)}. The module has: ${names}`);
   }
@@ -212,26 +215,26 @@ export class IdempotencyRuntime {
     ]));
   }
 
-  /** Opens the record stores, unless they are open or opening. */
-  async open(): Promise<void> {
-    const stores = [...this.stores.values()].map(({ store }) => store);
-    for (const store of stores) store.onWarning = (warning) => this.logger.warn(warning);
-    this.opening ??= Promise.all(stores.map((store) => store.open())).catch((error: unknown) => {
-      this.opening = undefined;
+  /** Opens the record stores, unless they are open or opening, or `lazyConnect` leaves that to their first calls. */
+  async start(): Promise<void> {
+    const { lazyConnect, startupTimeout: timeout, clock } = this.settings;
+    if (lazyConnect) return;
+    const wait = { timeout, logger: this.logger };
+    this.starting ??= openStores(this.backends.values(), wait, clock, this.closing.signal).catch((error: unknown) => {
+      this.starting = undefined;
       throw error;
     });
-    await this.opening;
-    this.isOpen = true;
+    await this.starting;
   }
 
   /** Refuses waiting and new calls, and closes the record stores. */
   async close(): Promise<void> {
-    this.isClosed = true;
+    this.closing.abort(new LockShutdownError());
     this.gracePeriod?.end();
     for (const waiter of this.waiters()) waiter.interrupt?.();
     for (const lease of this.leases) lease.end();
     await this.cleaner.close();
-    await Promise.all([...this.stores.values()].map((use) => use.close()));
+    await Promise.all([...this.backends.values()].map((backend) => backend.close()));
   }
 
   private waiters(): Activity[] {
@@ -247,10 +250,10 @@ export class IdempotencyRuntime {
     return cleanable;
   }
 
-  private queueFor(store: string, records: RecordStore, key: string): CallQueue {
-    const id = JSON.stringify([store, key]);
+  private queueFor(backend: RecordBackend, key: string): CallQueue {
+    const id = JSON.stringify([backend.name, key]);
     const onEmpty = (): void => void this.queues.delete(id);
-    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, records, key, onEmpty, this.reportOutage);
+    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, backend, key, onEmpty, this.reportOutage);
     this.queues.set(id, queue);
     return queue;
   }

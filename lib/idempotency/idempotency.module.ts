@@ -53,9 +53,8 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
     startup.join(this);
   }
 
-  /** Opens the record stores. */
   async onModuleInit(): Promise<void> {
-    await this.runtime.open();
+    await this.runtime.start();
   }
 
   /** @throws LockOptionsError for an unsupported use of `@Idempotent()` */
@@ -118,7 +117,7 @@ function checkIdempotentMethods(
       const { operation, options, callSite } = idempotent;
       if (!isMetadataVerified) verifyRouteMetadata(callSite);
       isMetadataVerified = true;
-      runtime.recordsOf(options.store ?? DEFAULT_STORE, callSite);
+      runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
 
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(

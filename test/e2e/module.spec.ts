@@ -124,9 +124,9 @@ describe('LockModule', () => {
   it('fails at bootstrap when a store cannot be opened, and closes those already open', async () => {
     const good = counting();
     const bad = counting(() => Promise.reject(new Error('no route to host')));
-    await expect(compile(LockModule.forRoot({ stores: { default: good.store, jobs: bad.store } }))).rejects.toThrow(
-      'no route to host',
-    );
+    await expect(
+      compile(LockModule.forRoot({ stores: { default: good.store, jobs: bad.store }, startupTimeout: 0 })),
+    ).rejects.toThrow('no route to host');
     expect(good.count).toEqual({ opened: 1, closed: 1 });
   });
 
@@ -166,7 +166,7 @@ describe('LockModule', () => {
     ],
     ['a directory that is not there', () => sqliteStore({ filename: '/nowhere/at/all/locks.db' }), /nowhere/],
   ])('reports at bootstrap what is wrong with %s', async (_, store, message) => {
-    const error = await failureOf(compile(LockModule.forRoot({ store: store() })));
+    const error = await failureOf(compile(LockModule.forRoot({ store: store(), startupTimeout: 0 })));
     expect(error).toMatchObject({ code: 'LOCK_STORE', message: expect.stringMatching(message) });
     expect(inspect(error, { depth: 10, showHidden: true })).not.toContain('s3cret');
   });

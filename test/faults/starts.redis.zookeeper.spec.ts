@@ -37,14 +37,17 @@ async function expectStart(options: RedisStoreOptions): Promise<void> {
   expect(await (await take(store, 'key')).release()).toBe(true);
 }
 
-test('with the sample configuration and no option, instances start while a ZooKeeper follower is frozen', async () => {
+test('with the sample configuration and no store option, instances start at the first attempt while a ZooKeeper follower is frozen', async () => {
   const cluster = await ZookeeperCluster.start({ config: SAMPLE_TIMING });
   cleanUps.push(() => cluster.stop());
   const leader = await cluster.leader();
-  const [starts] = await startWithFrozenMembers({
-    stores: [{ kind: 'zookeeper', urls: cluster.members.map(({ url }) => url) }],
-    members: cluster.members.filter((member) => member !== leader),
-  });
+  const [starts] = await startWithFrozenMembers(
+    {
+      stores: [{ kind: 'zookeeper', urls: cluster.members.map(({ url }) => url) }],
+      members: cluster.members.filter((member) => member !== leader),
+    },
+    0,
+  );
   expect(starts).toMatchObject({ count: 24, failures: [] });
 }, 180_000);
 

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createServer, type AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
@@ -118,6 +119,20 @@ describe('the command line', () => {
     await take('raw:\u001b[2J\n', 'shop\n1');
     expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
     expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe('"free:\\u001b[2J" is free.\n');
+  });
+
+  it('makes one attempt to reach the server', async () => {
+    let attempts = 0;
+    const server = createServer((socket) => {
+      attempts += 1;
+      socket.destroy();
+    }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const { status, err } = await run(['list', '--url', `postgres://app@${address}/shop`]).finally(() =>
+      server.close(),
+    );
+    expect([status, err, attempts]).toEqual([2, expect.stringContaining(address), 1]);
   });
 
   it('does not print the password of a URL that it refuses', async () => {

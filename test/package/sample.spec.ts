@@ -143,10 +143,10 @@ describe('on Redis', () => {
     });
   }
 
-  it('exits with the cause if the server is not running', async () => {
+  it('reports the cause if the server is not running', async () => {
     const instance = new Instance(startOn('redis://127.0.0.1:1'));
-    await instance.closed;
-    expect(instance.leader.exitCode).toBe(1);
-    expect(instance.log).toContain('ECONNREFUSED 127.0.0.1:1');
+    await until(() => instance.log.includes('ECONNREFUSED') || instance.isClosed, 60_000);
+    await instance.stop('SIGKILL');
+    expect(instance.log).toMatch(/ERROR.*could not be opened.*ECONNREFUSED 127.0.0.1:1/);
   });
 });

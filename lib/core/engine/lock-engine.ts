@@ -38,6 +38,7 @@ import { about, LockEventHub, type LockEventListener, type LockEventName } from 
 import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
 import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
 import { LockHandle, type Lock, type LockBody } from './lock.js';
+import { openStores, type StartupWait } from './open-stores.js';
 import { ownerToken } from './owner-token.js';
 import { checkedInspect, checkReleased } from './reply-validation.js';
 import { requireTransfer, transfer } from './transfer.js';
@@ -135,13 +136,14 @@ export class LockEngine implements LockTelemetrySource {
     this.#context.tracer = guardedTracer(tracer, (error) => this.events.onError?.(error, 'tracer'));
   }
 
-  /** Opens all stores. If one fails, closes them and throws its error. */
-  async open(): Promise<void> {
-    const opened = await Promise.allSettled([...this.#backends.values()].map((backend) => backend.open()));
-    const failure = opened.find((result) => result.status === 'rejected');
-    if (failure === undefined) return;
-    await this.close(0);
-    throw failure.reason;
+  /** Opens all stores, by default with one attempt. If one fails, closes them and throws its error. */
+  async open(wait: StartupWait = { timeout: 0 }): Promise<void> {
+    try {
+      await openStores(this.#backends.values(), wait, this.clock, this.shutdownAnnounced);
+    } catch (error) {
+      await this.close(0);
+      throw error;
+    }
   }
 
   /**

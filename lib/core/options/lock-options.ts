@@ -287,6 +287,7 @@ const MIN_PLAUSIBLE_MS: Readonly<Record<string, number>> = {
   maxHold: 1000,
   minHold: 100,
   shutdownTimeout: 100,
+  startupTimeout: 1000,
   wait: 100,
 };
 

@@ -1,7 +1,9 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
-import { StoreUse, type RecordStore } from '../../core/contract/index.js';
+import { systemClock, type RecordStore } from '../../core/contract/index.js';
+import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/open-stores.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
+import { RecordBackend } from '../../idempotency/record-backend.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
@@ -10,8 +12,8 @@ interface RecordSourceRegistry {
 }
 
 /**
- * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up and
- * closes it at shutdown.
+ * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up,
+ * with retries for up to 30 s, and closes it at shutdown.
  *
  * @param storage the class `IdempotencyStorage` of `@nestjs/idempotency`
  * @experimental It is tested against the store contract of `@nestjs/idempotency`, not against the package, and can
@@ -30,12 +32,11 @@ export function provideIdempotencyStore(
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
       const logger = new Logger('IdempotencyStore');
-      const use = new StoreUse(records);
-      use.store.onWarning = (warning) => logger.warn(warning);
-      registry.registerSource(nonReentrant(use.store, outageReporter(logger)));
-      await use.store.open();
+      const backend = new RecordBackend('default', records, (warning) => logger.warn(warning));
+      registry.registerSource(nonReentrant(backend.store, outageReporter(logger)));
+      await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, logger }, systemClock);
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
-      return { onApplicationShutdown: () => use.close() };
+      return { onApplicationShutdown: () => backend.close() };
     },
   };
 }

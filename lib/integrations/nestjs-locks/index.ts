@@ -10,8 +10,8 @@ interface LockSourceRegistry {
 }
 
 /**
- * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up and closes it at
- * shutdown.
+ * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up, with retries
+ * for up to 30 s, and closes it at shutdown.
  *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
  * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, MongoDB, SQLite or memory

@@ -3,6 +3,7 @@ import { Logger } from '@nestjs/common';
 import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
 import type { Hold } from '../../core/engine/hold.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
+import { DEFAULT_STARTUP_TIMEOUT } from '../../core/engine/open-stores.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
@@ -73,9 +74,9 @@ export class NestjsLockStore {
     );
   }
 
-  /** Connects to the store. Optional: otherwise the first call connects. */
+  /** Connects to the store, with retries for up to 30 s. Optional: otherwise the first call connects. */
   open(): Promise<void> {
-    return this.engine.open();
+    return this.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT, logger: new Logger('NestjsLockStore') });
   }
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {

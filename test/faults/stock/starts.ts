@@ -1,6 +1,8 @@
 // Starts new instances while a member of a deployment is frozen.
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { systemClock } from '../../../lib/core/contract/index.js';
+import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../../lib/core/engine/open-stores.js';
 import type { RecordStore } from '../../../lib/idempotency/index.js';
 import { createLockService, type StandaloneLockService } from '../../../lib/index.js';
 import { until } from '../../support/time.js';
@@ -33,12 +35,14 @@ export class Instance {
     private readonly records: RecordStore | undefined,
   ) {}
 
-  static async start(config: StoreConfig): Promise<Instance> {
+  static async start(config: StoreConfig, startupTimeout = DEFAULT_STARTUP_TIMEOUT): Promise<Instance> {
     const store = await createStore(config, false);
-    const locks = await createLockService({ store, logger: false, shutdownTimeout: 0 });
-    const instance = new Instance(locks, await createRecords(config));
+    const locks = await createLockService({ store, logger: false, startupTimeout, shutdownTimeout: 0 });
+    const records = await createRecords(config);
+    const instance = new Instance(locks, records);
     try {
-      await instance.records?.open();
+      const backends = records ? [{ name: 'default', store: records, open: () => records.open() }] : [];
+      await openStores(backends, { timeout: startupTimeout }, systemClock);
       return instance;
     } catch (error) {
       await instance.close();
@@ -62,10 +66,10 @@ export class Instance {
 }
 
 /** Freezes each member in turn, and starts instances as soon as the deployment serves those that are running. */
-export async function startWithFrozenMembers({
-  stores,
-  members,
-}: Pick<Deployment, 'stores' | 'members'>): Promise<Starts[]> {
+export async function startWithFrozenMembers(
+  { stores, members }: Pick<Deployment, 'stores' | 'members'>,
+  startupTimeout?: number,
+): Promise<Starts[]> {
   const results = stores.map((config): Starts => ({ config, count: 0, failures: [], slowest: 0 }));
   const running = await Promise.all(stores.map((config) => Instance.start(config)));
   const isServed = async (): Promise<boolean> =>
@@ -78,7 +82,7 @@ export async function startWithFrozenMembers({
       await until(isServed, FAILOVER_LIMIT_MS);
       const starts: Promise<void>[] = [];
       for (let turn = 0; turn < STARTS_PER_ROUND * stores.length; turn += 1) {
-        starts.push(startOne(results[turn % stores.length]!));
+        starts.push(startOne(results[turn % stores.length]!, startupTimeout));
         await sleep(START_INTERVAL_MS);
       }
       await Promise.all(starts);
@@ -92,11 +96,11 @@ export async function startWithFrozenMembers({
   }
 }
 
-async function startOne(result: Starts): Promise<void> {
+async function startOne(result: Starts, startupTimeout: number | undefined): Promise<void> {
   const start = performance.now();
   result.count += 1;
   try {
-    const instance = await Instance.start(result.config);
+    const instance = await Instance.start(result.config, startupTimeout);
     result.slowest = Math.max(result.slowest, performance.now() - start);
     await instance.work().finally(() => instance.close());
   } catch (error) {

@@ -70,6 +70,7 @@ describe('module options', () => {
   it('have defaults', () => {
     const resolved = resolveModuleOptions({ store });
     expect(resolved).toMatchObject({
+      startupTimeout: 30_000,
       lazyConnect: false,
       shutdownTimeout: 8_000,
       handOff: { max: 100, time: 25 },
