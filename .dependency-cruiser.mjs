@@ -11,7 +11,7 @@ const PEERS = {
   'stores/sql/postgres': ['pg'],
   'stores/sql/mysql': ['mysql2'],
   'stores/sql/sqlite': ['better-sqlite3'],
-  'stores/mongodb': ['mongodb'],
+  'stores/mongodb': ['mongodb', 'mongoose'],
   'stores/coordination/etcd': ['etcd3'],
   'stores/coordination/zookeeper': ['node-zookeeper-client'],
   'integrations/opentelemetry': ['@opentelemetry'],

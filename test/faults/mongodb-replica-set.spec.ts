@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, expect, jest, test } from '@jest/globals';
+import { createLockService } from '../../lib/index.js';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../lib/stores/mongodb/index.js';
 import { FAST_ELECTIONS, MongodbReplicaSet } from '../../tools/servers/mongodb-replica-set.js';
 import type { MongodbServer } from '../../tools/servers/mongodb-server.js';
@@ -63,9 +64,12 @@ test('a store starts while a secondary is frozen, even if it has to index existi
   await take(await opened(mongodbStore({ url: set.url, collection })), 'key');
 });
 
-test('a store starts during an election that outlasts connectTimeout', async () => {
+test('an application starts during an election that outlasts connectTimeout', async () => {
   const other = await MongodbReplicaSet.start({ ...FAST_ELECTIONS, electionTimeoutMillis: 4_000 });
   cleanUps.push(() => other.stop());
   await (await other.primary()).kill();
-  await take(await opened(mongodbStore({ url: other.url, connectTimeout: '2s' })), 'key');
+  const store = mongodbStore({ url: other.url, connectTimeout: '2s' });
+  const locks = await createLockService({ store, logger: false });
+  cleanUps.push(() => locks.close());
+  expect(await locks.withLock('key', { wait: '30s' }, () => 'ran')).toBe('ran');
 });

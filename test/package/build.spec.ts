@@ -14,6 +14,7 @@ const USERS_OF_PEERS = {
   mysql2: ['mysql'],
   'better-sqlite3': ['sqlite'],
   mongodb: ['mongodb'],
+  mongoose: ['mongodb'],
   etcd3: ['etcd'],
   'node-zookeeper-client': ['zookeeper'],
   '@opentelemetry/api': ['opentelemetry'],

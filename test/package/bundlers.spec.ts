@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { hasServer } from '../../tools/servers/binaries.mjs';
+import { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { sharedPostgres } from '../../tools/servers/postgres-server.js';
 import { sharedRedis } from '../../tools/servers/redis/redis-server.js';
 import { pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
@@ -11,6 +12,7 @@ jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
 
 const INSTALLED_CLIENTS = ['ioredis', 'pg'];
+const BUNDLERS = [pinned('esbuild'), 'webpack@5.113.0'];
 
 const TARGETS = ['esbuild', 'webpack'].flatMap((bundler) => ['esm', 'cjs'].map((format) => ({ bundler, format })));
 
@@ -19,7 +21,7 @@ const STORES = [
   { store: 'postgres', client: 'pg', option: 'connection', start: sharedPostgres },
 ] as const;
 
-beforeAll(() => sandbox.createProject(12, [...INSTALLED_CLIENTS.map(pinned), pinned('esbuild'), 'webpack@5.113.0']));
+beforeAll(() => sandbox.createProject(12, [...INSTALLED_CLIENTS.map(pinned), ...BUNDLERS]));
 
 test.each(TARGETS)('$bundler, $format: runs in memory, and names each client that is missing', async (target) => {
   const subpaths = {
@@ -59,11 +61,33 @@ for (const { store, client, option, start } of STORES.filter(({ store }) => hasS
   });
 }
 
+if (hasServer('mongodb')) {
+  describe.each(['mongoose', 'mongodb'])('with only %s', (client) => {
+    const own = useSandbox();
+    let server: MongodbServer;
+    beforeAll(async () => {
+      server = await MongodbServer.start();
+      await own.createProject(12, [pinned(client), ...BUNDLERS]);
+    });
+    afterAll(() => server.stop());
+
+    test.each([
+      { bundler: 'esbuild', format: 'esm' },
+      { bundler: 'webpack', format: 'cjs' },
+    ])('$bundler, $format: locks on the server', async (target) => {
+      const body = `runApplication({ ...api, store: mongodbStore({ url: '${server.url}' }) });`;
+      const { output } = await bundleAndRun(target, { mongodb: 'mongodbStore' }, body, own.path('nest-12'));
+      expect(output).toBe('as expected\n');
+    });
+  });
+}
+
 /** @param subpaths the name that `body` imports from each subpath */
 async function bundleAndRun(
   { bundler, format }: (typeof TARGETS)[number],
   subpaths: Record<string, string>,
   body: string,
+  project = sandbox.path('nest-12'),
 ) {
   const load = (names: string, from: string) =>
     format === 'esm' ? `import { ${names} } from '${from}';` : `const { ${names} } = require('${from}');`;
@@ -78,7 +102,6 @@ async function bundleAndRun(
     body,
   ];
   const file = format === 'esm' ? 'main.mjs' : 'main.cjs';
-  const project = sandbox.path('nest-12');
   const deployment = mkdtempSync(sandbox.path('deployment-'));
   const entry = join(project, file);
   const outfile = join(deployment, file);

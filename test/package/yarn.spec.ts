@@ -3,6 +3,7 @@
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { hasServer } from '../../tools/servers/binaries.mjs';
+import { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { sharedRedis } from '../../tools/servers/redis/redis-server.js';
 import { NEST_VERSIONS, npm, OPTIONAL_PEERS, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox } from './project.js';
 
@@ -76,6 +77,21 @@ if (hasServer('redis')) {
       const server = await sharedRedis();
       try {
         expect(await yarn('node', 'plug-and-play.cjs', build, 'redis', server.url)).toBe('as expected\n');
+      } finally {
+        await server.stop();
+      }
+    });
+  });
+}
+
+if (hasServer('mongodb')) {
+  describe.each(['mongoose', 'mongodb'])('with only %s', (name) => {
+    const yarn = useProject(name, () => [pinned(name)]);
+
+    test.each(BUILDS)('%s: a url is enough to lock on the server', async (build) => {
+      const server = await MongodbServer.start();
+      try {
+        expect(await yarn('node', 'plug-and-play.cjs', build, 'mongodb', server.url)).toBe('as expected\n');
       } finally {
         await server.stop();
       }

@@ -1,13 +1,21 @@
 import type { Collection, Db, Document, MongoClient } from 'mongodb';
-import { systemClock } from '../../core/contract/index.js';
-import { detailOf, isLockError } from '../../core/errors/index.js';
-import { loadPackage, optionalPackage } from '../../core/load-package.js';
+import { detailOf, isLockError, LockOptionsError } from '../../core/errors/index.js';
+import { findPackage, loadPackage, optionalPackage } from '../../core/load-package.js';
 import { optionError } from '../../core/options/index.js';
 import { unlessAborted } from '../../utils/cancellation.js';
-import { sleep } from '../../utils/clock.js';
 import type { Opening } from '../common/lifecycle.js';
-import { isFailover, serverCodeOf, startUpError, unsupportedError } from './mongodb-errors.js';
+import { serverCodeOf, startUpError, unsupportedError } from './mongodb-errors.js';
 import type { MongodbSettings } from './mongodb-options.js';
+
+type Driver = typeof import('mongodb');
+
+const mongoose = optionalPackage('mongoose', 'mongo', async (rethrow) => {
+  try {
+    return await import('mongoose');
+  } catch (error) {
+    return rethrow(error);
+  }
+});
 
 const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
   try {
@@ -20,9 +28,6 @@ const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
 /** The wire version of MongoDB 5.0. Unlike `buildInfo`, `hello` is also allowed by the strict Stable API. */
 const MIN_WIRE_VERSION = 13;
 const INDEX_OPTIONS_CONFLICT = 85;
-/** How long a start-up waits for a failover. A stock replica set takes up to 30 s to replace a frozen primary. */
-const FAILOVER_TIMEOUT_MS = 45_000;
-const FAILOVER_RETRY_MS = 250;
 
 /** The options that apply unless `url` or `options` has them. */
 const DEFAULTS = {
@@ -75,24 +80,12 @@ export async function connect<T extends Document>(
     readPreference: 'primary',
   });
 
-  const deadline = systemClock.now() + FAILOVER_TIMEOUT_MS;
   const prepare = async (): Promise<void> => {
-    while (!signal.aborted) {
-      try {
-        await client.connect();
-        if (settings.createCollection) {
-          await setUpCollection(database, settings);
-          await probe(collection);
-        } else {
-          await requireCollection(database, settings);
-        }
-        return;
-      } catch (error) {
-        if (!isFailover(error) || systemClock.now() > deadline) throw error;
-        onRetry(error);
-        await sleep(systemClock, FAILOVER_RETRY_MS);
-      }
-    }
+    signal.throwIfAborted();
+    await client.connect();
+    if (!settings.createCollection) return requireCollection(database, settings);
+    await setUpCollection(database, settings);
+    await probe(collection);
   };
 
   const prepared = prepare();
@@ -116,14 +109,25 @@ export function serverTimeoutOf({ commandTimeout }: MongodbSettings): number {
   return Math.ceil(commandTimeout * 0.9);
 }
 
+/**
+ * Prefers the driver of Mongoose, with which the application itself connects. A `mongodb` beside it can be another
+ * version, which a development dependency such as `mongodb-memory-server` has brought and production lacks.
+ */
+async function loadDriver(callSite: string): Promise<Driver> {
+  // Version 5 has removed this export, and has added none that would identify it.
+  const isSupported = (mongodb: Driver): boolean => !('ObjectID' in mongodb);
+  const advice = 'url needs the MongoDB driver. Install mongodb 5 or later, or mongoose 7 or later, which brings it.';
+  const found = await findPackage(callSite, [mongoose], advice);
+  const { mongo } = (found instanceof LockOptionsError ? {} : found.names) as { readonly mongo?: Driver };
+  if (mongo !== undefined && isSupported(mongo)) return mongo;
+  const mongodb = await loadPackage<Driver>(callSite, driver, advice);
+  if (isSupported(mongodb)) return mongodb;
+  throw optionError(callSite, 'the installed mongodb is too old. Install mongodb 5 or later, as Mongoose 7 does');
+}
+
 async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   const { callSite, url, options, commandTimeout, connectTimeout } = settings;
-  const advice = 'url needs the MongoDB driver. Install mongodb, in the version that your Mongoose uses.';
-  const mongodb = await loadPackage<typeof import('mongodb')>(callSite, driver, advice);
-  // Version 5 has removed this export, and has added none that would identify it.
-  if ('ObjectID' in mongodb) {
-    throw optionError(callSite, 'the installed mongodb is too old. Install mongodb 5 or later, as Mongoose 7 does');
-  }
+  const mongodb = await loadDriver(callSite);
   const isSet = (name: string): boolean => options[name] !== undefined || new RegExp(`[?&]${name}=`, 'i').test(url);
   try {
     // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.

@@ -1,4 +1,3 @@
-import type { MongoServerSelectionError } from 'mongodb';
 import { detailOf, LockStoreError } from '../../core/errors/index.js';
 import type { MongodbSettings } from './mongodb-options.js';
 
@@ -6,8 +5,13 @@ import type { MongodbSettings } from './mongodb-options.js';
 const AUTHENTICATION_FAILED = 18;
 /** `Unauthorized`, and the code with which the shared tiers of Atlas refuse a login or a command. */
 const UNAUTHORIZED = [13, 8_000];
-/** Timeouts on the server, and the errors of a member that is shutting down or is not the primary. */
-const TRANSIENT = [50, 64, 91, 189, 262, 10_107, 11_600, 11_602, 13_435, 13_436];
+/** An unknown command, operator, variable or stage, and the codes of compatible servers for a missing feature. */
+const UNSUPPORTED = [59, 115, 168, 238, 303, 17_276, 40_324];
+/**
+ * An invalid value or name, a collection that is a view, capped or a time series, a validator or an index that is in
+ * the way, a Stable API that lacks a command, a disabled login mechanism, and a database that differs only in case.
+ */
+const MISCONFIGURED = [2, 9, 14, 67, 72, 73, 86, 121, 166, 322, 323, 334, 11_000, 13_297];
 /** Errors that occur before the driver has a connection. With `retryWrites` off, the command was then never sent. */
 const UNSENT = ['MongoServerSelectionError', 'MongoWaitQueueTimeoutError', 'MongoPoolClearedError'];
 
@@ -18,9 +22,10 @@ export function serverCodeOf(error: unknown): number | undefined {
 }
 
 /** Converts the error of a command. */
-export function commandError(cause: unknown, { address, database }: MongodbSettings): LockStoreError {
+export function commandError(cause: unknown, settings: MongodbSettings): LockStoreError {
+  const { database } = settings;
   const code = serverCodeOf(cause) ?? 0;
-  const failure = `MongoDB at ${address} failed: ${detailOf(cause)}`.replace(/\.$/, '');
+  const failure = describeFailure(cause, settings);
   if (code !== AUTHENTICATION_FAILED && !UNAUTHORIZED.includes(code)) {
     return new LockStoreError(failure, { cause, unsent: UNSENT.includes(nameOf(cause)) });
   }
@@ -31,27 +36,33 @@ export function commandError(cause: unknown, { address, database }: MongodbSetti
   });
 }
 
-/** Converts an error at start-up, where a command that the server refuses shows that it lacks a feature. */
+/**
+ * Converts an error at start-up, where the store's own commands test the server and the collection. Any error that is
+ * not listed, such as that of an election or of a database that is being dropped, is retryable.
+ */
 export function startUpError(cause: unknown, settings: MongodbSettings): LockStoreError {
-  const error = commandError(cause, settings);
-  const code = serverCodeOf(cause);
-  const isRefused = code === undefined ? nameOf(cause) === 'MongoCompatibilityError' : !TRANSIENT.includes(code);
-  return isRefused && error.retryable ? unsupportedError(`it replied: ${detailOf(cause)}`, settings, cause) : error;
+  const code = serverCodeOf(cause) ?? 0;
+  if (UNSUPPORTED.includes(code) || nameOf(cause) === 'MongoCompatibilityError')
+    return unsupportedError(`it replied: ${detailOf(cause)}`, settings, cause);
+  if (!MISCONFIGURED.includes(code) && nameOf(cause) !== 'MongoMissingDependencyError')
+    return commandError(cause, settings);
+  return new LockStoreError(
+    `${describeFailure(cause, settings)}. Check the database, the options, and that "${settings.collection}" is an ` +
+      'ordinary collection that only the store uses.',
+    { cause, retryable: false },
+  );
 }
 
 export function unsupportedError(problem: string, { address }: MongodbSettings, cause?: unknown): LockStoreError {
   return new LockStoreError(
     `The server at ${address} cannot be used, because ${problem.replace(/\.$/, '')}. The store needs MongoDB 5.0 or ` +
-      'later, and an ordinary collection. With an older or merely compatible server, use another store, such as Redis.',
+      'later. With an older or merely compatible server, use another store, such as Redis.',
     { cause, retryable: false },
   );
 }
 
-/** Whether a replica set responds but is between two primaries, as opposed to being unreachable or misconfigured. */
-export function isFailover(error: unknown): boolean {
-  const { reason } = Object(error) as Partial<MongoServerSelectionError>;
-  const members = [...(reason?.servers.values() ?? [])];
-  return members.some(({ type }) => type === 'RSSecondary') || TRANSIENT.includes(serverCodeOf(error) ?? 0);
+function describeFailure(cause: unknown, { address }: MongodbSettings): string {
+  return `MongoDB at ${address} failed: ${detailOf(cause)}`.replace(/\.$/, '');
 }
 
 function nameOf(error: unknown): string {

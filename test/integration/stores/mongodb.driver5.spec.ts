@@ -1,11 +1,15 @@
 import { expect, jest, test } from '@jest/globals';
+import * as mongo from 'mongodb5';
+import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
+import { failureOf } from '../../support/failure.js';
 import { mongodbConformance } from '../../support/stores/mongodb-conformance.js';
 
-// The store imports the driver when it opens.
-jest.unstable_mockModule('mongodb', () => import('mongodb5'));
+// The store imports Mongoose when it opens.
+jest.unstable_mockModule('mongoose', () => ({ mongo }));
 
-test('the driver is replaced', async () => {
-  expect((await import('mongodb')).MongoClient).toBe((await import('mongodb5')).MongoClient);
+test('the store uses the driver of Mongoose, not the installed mongodb', async () => {
+  const error = await failureOf(mongodbStore({ url: 'mongodb://127.0.0.1:1/shop', connectTimeout: 10 }).open());
+  expect(error.cause).toBeInstanceOf(mongo.MongoServerSelectionError);
 });
 
 await mongodbConformance('mongodb 5, the driver of Mongoose 7', 'store');

@@ -1,13 +1,15 @@
 import { expect, jest, test } from '@jest/globals';
+import * as mongo from 'mongodb6';
 import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { failureOf } from '../../support/failure.js';
 import { mongodbConformance } from '../../support/stores/mongodb-conformance.js';
 
-// The store imports the driver when it opens.
-jest.unstable_mockModule('mongodb', () => import('mongodb6'));
+// The store imports Mongoose when it opens.
+jest.unstable_mockModule('mongoose', () => ({ mongo }));
 
-test('the driver is replaced', async () => {
-  expect((await import('mongodb')).MongoClient).toBe((await import('mongodb6')).MongoClient);
+test('the store uses the driver of Mongoose, not the installed mongodb', async () => {
+  const error = await failureOf(mongodbStore({ url: 'mongodb://127.0.0.1:1/shop', connectTimeout: 10 }).open());
+  expect(error.cause).toBeInstanceOf(mongo.MongoServerSelectionError);
 });
 
 test('a url that this driver quotes in its error is not shown', async () => {

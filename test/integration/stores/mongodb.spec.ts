@@ -338,6 +338,27 @@ describe.each([
     await expect(open({ url: server.url })).rejects.toMatchObject(refusal(/needs MongoDB 5.0 .* use another store/));
   });
 
+  it.each([
+    ['DatabaseDropPending', 215],
+    ['IndexBuildAborted', 276],
+    ['OutOfDiskSpace', 14_031],
+  ])('reports %s as retryable, and does not blame the version', async (_, errorCode) => {
+    await failCommand({ failCommands: ['createIndexes'], errorCode });
+    const error = await failureOf(open({ url: server.url }));
+    expect(error).toMatchObject({ retryable: true, cause: { code: errorCode } });
+    expect(error.message).not.toContain('5.0');
+  });
+
+  it.each([{ timeseries: { timeField: 'at' } }, { validator: { total: { $exists: true } } }])(
+    'refuses a collection with %j, and does not blame the server',
+    async (options) => {
+      const { collectionName: collection } = await database.createCollection(randomUUID(), options);
+      const error = await failureOf(open({ collection }));
+      expect(error).toMatchObject(refusal(/an ordinary collection/));
+      expect(error.message).not.toContain('5.0');
+    },
+  );
+
   it('refuses a server that reports an older version', async () => {
     const field = '\x10maxWireVersion\0';
     // Changes every reply, and drops none.

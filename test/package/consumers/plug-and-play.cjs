@@ -17,6 +17,11 @@ const scenarios = {
     await runApplication({ ...api, store: redisStore({ url: input }) });
   },
 
+  async mongodb(api) {
+    const { mongodbStore } = await load('/mongodb');
+    await runApplication({ ...api, store: mongodbStore({ url: input }) });
+  },
+
   async missing(api) {
     const subpaths = ['/postgres', '/mysql', '/mongodb', '/etcd', '/zookeeper', '/sqlite', '/memory', '/opentelemetry'];
     const all = Object.assign({}, ...(await Promise.all(subpaths.map(load))));
