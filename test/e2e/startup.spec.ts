@@ -216,6 +216,18 @@ it('an idempotent call that a provider makes before the records are open waits a
   expect(app.get('early')).toBe('ran');
 });
 
+it('a start-up opens the records although an earlier call of a provider has given up', async () => {
+  const server = new Server(40_000);
+  const early = {
+    provide: 'early',
+    inject: [IdempotencyService],
+    useFactory: (idempotency: IdempotencyService) => failureOf(idempotency.run('seed', () => 'ran')),
+  };
+  const app = await init({ imports: [IdempotencyModule.forRoot({ records: server.records() })], providers: [early] });
+  expect(app.get('early')).toBe(REFUSED);
+  expect(server.now).toBeGreaterThanOrEqual(40_000);
+});
+
 describe('IdempotencyModule with lazyConnect', () => {
   const callback = () => 'ran';
 
@@ -265,6 +277,24 @@ describe('IdempotencyModule with lazyConnect', () => {
     expect(server.now).toBe(1_000);
     await elapse(10_000);
     await expect(idempotency.run('b', { wait: '1s' }, callback)).rejects.toMatchObject({ cause: REFUSED });
+  });
+
+  it('sends nothing for a call that has ended while the store was opening', async () => {
+    const records = new Server(0, REFUSED, 5_000).records();
+    const acquire = jest.spyOn(records, 'acquire');
+    const { idempotency } = await lazily(records);
+    await failureOf(idempotency.run('key', { wait: '1s' }, callback));
+    await elapse(10_000);
+    expect(acquire).not.toHaveBeenCalled();
+  });
+
+  it('does not blame a later outage on the failure of the first connection', async () => {
+    const records = new Server(1_000).records();
+    const { idempotency } = await lazily(records);
+    await idempotency.run('a', callback);
+    jest.spyOn(records, 'acquire').mockReturnValue(new Promise(() => undefined));
+    const { cause } = await failureOf(idempotency.run('b', callback));
+    expect(String(cause)).toContain('did not respond');
   });
 
   it('serves the calls of one store while another is down', async () => {

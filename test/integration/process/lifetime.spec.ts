@@ -7,7 +7,7 @@ const outputOf = async (script: string, ...flags: string[]): Promise<string> =>
     .stdout;
 
 it('a start that fails late is reported, although nothing else keeps the process alive', async () => {
-  expect(await outputOf('opening.process.ts')).toContain('nobody has connected the client');
+  expect(await outputOf('opening.process.ts')).toBe('Error: nobody has connected the client\n'.repeat(2));
 });
 
 it('an end that takes a while comes to its end, although nothing else keeps the process alive', async () => {
