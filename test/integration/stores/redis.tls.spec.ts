@@ -1,4 +1,4 @@
-import { afterAll, beforeAll } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { Redis as Iovalkey } from 'iovalkey';
@@ -13,6 +13,8 @@ import { startAll } from '../../../tools/servers/server-process.js';
 import { clientOfAddress } from '../../support/stores/redis/installed-clients.js';
 import { createClient, createCluster, createSentinel } from '../../support/stores/redis/node-redis.js';
 import { until } from '../../support/time.js';
+import { WorkerProcess } from '../../support/workers/worker-process.js';
+import type { HandshakesCommands, HandshakesConfig, Topology } from './redis-handshakes.worker.js';
 import { PATIENT, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
 
 const certificate = await useCertificate();
@@ -145,4 +147,32 @@ tlsCases(certificate, {
     'rediss:// for Redlock': (host) => redlockStore({ urls: urlsOf(host), ...PATIENT_NODES }),
     'rediss:// on the command line': (host) => storeFromUrl(urlOf(host), PATIENT),
   },
+});
+
+describe.each(['ioredis', 'ioredis5', 'iovalkey'])('close() on %s, during a handshake that then fails,', (library) => {
+  const ports = { nodes: nodes.map((node) => node.port), sentinel: sentinelPort, cluster: cluster.port };
+  const sentinelClient = (role: string) => [`${role}: lookup`, role, `${role}: failover detector`];
+
+  let worker: WorkerProcess<HandshakesCommands>;
+  beforeAll(async () => {
+    const config: HandshakesConfig = { library, ports, settings: trusting(certificate) };
+    worker = await WorkerProcess.launch('test/integration/stores/redis-handshakes.worker.ts', config);
+  });
+  afterAll(() => worker.kill());
+
+  // The connections of each store, in the order in which it opens them.
+  it.each<[Topology, string[]]>([
+    ['one node', ['requests', 'subscriber']],
+    ['records', ['requests', 'subscriber']],
+    ['Redlock', ['requests', 'subscriber'].flatMap((role) => nodes.map((_, node) => `${role}: node ${node}`))],
+    ['Sentinel', ['requests', 'subscriber'].flatMap(sentinelClient)],
+    ['Cluster', ['slot refresh', 'node', 'subscriber']],
+  ])('leaves no error uncaught on any connection of %s', async (topology, connections) => {
+    const uncaught: string[] = [];
+    for (const [index, connection] of connections.entries()) {
+      const errors = await worker.remote.closeDuringHandshake(topology, index);
+      uncaught.push(...errors.map((error) => `${connection}: ${error}`));
+    }
+    expect(uncaught).toEqual([]);
+  });
 });

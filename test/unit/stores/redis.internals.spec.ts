@@ -1,7 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
-import { Cluster } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
 import { createCluster, createSentinel } from 'redis';
 import { driverOf } from '../../../lib/stores/redis/client/driver-factory.js';
+import { guardTlsSockets } from '../../../lib/stores/redis/client/ioredis-internals.js';
 import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import type { RedisDriver } from '../../../lib/stores/redis/client/redis-driver.js';
 import { redisStore, type RedisGroup } from '../../../lib/stores/redis/store/index.js';
@@ -36,6 +37,47 @@ describe('an ioredis Cluster without its private members', () => {
       message: expect.stringMatching(/waitReplicas needs.*ioredis 5 or 6/),
       retryable: false,
     });
+  });
+});
+
+describe.each(['tls', 'sentinelTLS'] as const)('the option %s of an ioredis duplicate', (name) => {
+  function guarded(tls: unknown): () => unknown {
+    const duplicate = new Redis({ lazyConnect: true });
+    guardTlsSockets(duplicate, { [name]: tls });
+    return () => duplicate.options[name];
+  }
+  const signal = expect.any(AbortSignal);
+
+  it.each([
+    [undefined, undefined],
+    [false, undefined],
+    [true, { signal }],
+    ['RedisCloudFixed', { profile: 'RedisCloudFixed', signal }],
+    [
+      { ca: 'a', signal: undefined },
+      { ca: 'a', signal },
+    ],
+  ])('keeps the meaning of %j', (given, expected) => {
+    expect(guarded(given)()).toEqual(expected);
+  });
+
+  it('gives each socket its own signal, also on a connection to a sentinel that reconnects', () => {
+    const options = guarded({})() as { signal: unknown };
+    expect({ ...options }.signal).not.toBe({ ...options }.signal);
+  });
+
+  it("keeps the application's own signal", () => {
+    const { signal } = new AbortController();
+    expect((guarded({ signal })() as { signal: unknown }).signal).toBe(signal);
+  });
+
+  it("follows a certificate that the application renews, and does not change the application's object", () => {
+    const tls = { cert: 'old' };
+    const current = guarded(tls);
+    expect(current()).toEqual({ cert: 'old', signal });
+    tls.cert = 'new';
+    expect(current()).toEqual({ cert: 'new', signal });
+    expect(tls).toEqual({ cert: 'new' });
   });
 });
 

@@ -8,7 +8,13 @@ import {
   withFailureReason,
   type Address,
 } from './ioredis-driver.js';
-import { followCredentials, masterAddress, refreshSlotMap, requireSlotMap } from './ioredis-internals.js';
+import {
+  followCredentials,
+  guardTlsSockets,
+  masterAddress,
+  refreshSlotMap,
+  requireSlotMap,
+} from './ioredis-internals.js';
 import { slotOf, type IoredisClient, type IoredisCluster } from './redis-client.js';
 import {
   reconnectDelay,
@@ -42,7 +48,8 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       clusterRetryStrategy: reconnectDelay,
       // Limits redirections, so that a command does not run long after its caller has timed out.
       maxRedirections: 6,
-      redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS },
+      // A node must not connect before the listener below has prepared it.
+      redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS, lazyConnect: true },
     }) as IoredisCluster;
     super(own);
     this.client.on('+node', (added) => {
@@ -50,6 +57,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       const { username, password } = node.options as Credentials;
       this.#first ||= addressOf(node);
       this.#lastTriedNode = node.options;
+      guardTlsSockets(node, { ...node.options });
       // Credentials in the address of a start-up node take precedence.
       if (password === redisOptions.password && (username ?? undefined) === redisOptions.username)
         followCredentials(node, currentOptions);

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { followCredentials } from './ioredis-internals.js';
+import { followCredentials, guardTlsSockets } from './ioredis-internals.js';
 import type { IoredisClient, Subscribable } from './redis-client.js';
 import {
   listenTo,
@@ -189,7 +189,9 @@ function duplicate(client: IoredisClient, override?: object): IoredisClient {
     retryStrategy: reconnectDelay,
     ...override,
   };
-  return followCredentials(client.duplicate(options) as IoredisClient, () => client.options);
+  const own = client.duplicate(options) as IoredisClient;
+  guardTlsSockets(own, client.options);
+  return followCredentials(own, () => client.options);
 }
 
 /**

@@ -43,3 +43,29 @@ export function followCredentials<C extends Pick<IoredisClient, 'options'>>(
   }
   return duplicate;
 }
+
+/**
+ * Keeps the TLS errors of a duplicate from ending the process. A socket that is disconnected during its handshake can
+ * emit two errors, and ioredis listens for one. It does not expose the sockets to sentinels or for the slot map, but it
+ * passes them the TLS options, and Node.js never removes its error listener from a socket that has a `signal`.
+ *
+ * The options become getters, because a copy would miss a renewed certificate in `source`.
+ */
+export function guardTlsSockets(duplicate: Pick<IoredisClient, 'options'>, source: object): void {
+  for (const name of ['tls', 'sentinelTLS']) {
+    const get = (): object | undefined => {
+      const tls = Reflect.get(source, name) as { signal?: AbortSignal } | string | undefined;
+      if (!tls) return undefined;
+      // A string names a profile of ioredis.
+      const options = typeof tls === 'string' ? { profile: tls, signal: undefined } : tls;
+      return {
+        ...options,
+        // A shared signal would keep a listener for each socket that it was given to.
+        get signal() {
+          return options.signal ?? new AbortController().signal;
+        },
+      };
+    };
+    Object.defineProperty(duplicate.options, name, { get, enumerable: true, configurable: true });
+  }
+}
