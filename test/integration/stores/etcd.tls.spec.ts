@@ -3,7 +3,7 @@ import { afterAll } from '@jest/globals';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
-import { PATIENT, tlsCases, useCertificate, type TlsSettings } from './tls-cases.js';
+import { PATIENT, rotationCase, tlsCases, useCertificate, type TlsSettings } from './tls-cases.js';
 
 const certificate = await useCertificate();
 const server = await EtcdServer.start({
@@ -30,3 +30,5 @@ tlsCases(certificate, {
     'etcds:// on the command line': (host) => storeFromUrl(`etcds://${host}:${server.port}`, PATIENT),
   },
 });
+
+rotationCase(certificate, () => server.restart(), { etcd: [`https://localhost:${server.port}`] });

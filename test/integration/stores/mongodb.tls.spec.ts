@@ -3,12 +3,12 @@ import { join } from 'node:path';
 import { afterAll } from '@jest/globals';
 import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
-import { PATIENT, tlsCases, trusting, useCertificate } from './tls-cases.js';
+import { PATIENT, rotationCase, tlsCases, trusting, useCertificate } from './tls-cases.js';
 
 const certificate = await useCertificate();
-const { cert, key } = trusting(certificate);
 const both = join(certificate.folder, 'both.pem');
-writeFileSync(both, cert + key);
+const writeBoth = ({ cert, key } = trusting(certificate)) => writeFileSync(both, cert + key);
+writeBoth();
 const server = await MongodbServer.start({
   args: ['--tlsMode', 'requireTLS', '--tlsCertificateKeyFile', both, '--tlsCAFile', certificate.cert],
 });
@@ -30,3 +30,10 @@ tlsCases(certificate, {
     '?tls=true': (host) => mongodbStore({ url: `${urlOf(host)}?tls=true`, ...PATIENT }),
   },
 });
+
+function restart(): Promise<void> {
+  writeBoth();
+  return server.restart();
+}
+
+rotationCase(certificate, restart, { MongoDB: [server.url], 'MongoDB records': [server.url] });

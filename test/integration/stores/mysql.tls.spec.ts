@@ -8,7 +8,7 @@ import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { mikroOrmWithTls } from '../../support/orms/owners.mjs';
-import { PATIENT, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
+import { PATIENT, rotationCase, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
 
 const certificate = await useCertificate();
 const server = await MysqlServer.start({
@@ -102,4 +102,9 @@ it('opens with a client key that a library on mariadb has hidden from logs', asy
   const ssl = Object.defineProperty(trusting(certificate), 'key', { enumerable: false });
   const store = onMariadb('localhost', ssl);
   await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
+});
+
+rotationCase(certificate, () => server.restart(), {
+  MySQL: [urlOf('localhost')],
+  'MySQL records': [urlOf('localhost')],
 });

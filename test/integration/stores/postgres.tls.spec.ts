@@ -12,7 +12,7 @@ import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { mikroOrmWithTls } from '../../support/orms/owners.mjs';
 import { serverCertificate } from '../../support/stores/hosted-sql.js';
 import { NEVER, take } from '../../support/stores/requests.js';
-import { PATIENT, tlsCases, trusting } from './tls-cases.js';
+import { PATIENT, rotationCase, tlsCases, trusting } from './tls-cases.js';
 
 const certificate = await serverCertificate();
 const rules = join(certificate.folder, 'pg_hba.conf');
@@ -91,3 +91,5 @@ it('opens with the TLS settings of a DataSource of TypeORM', async () => {
   const store = postgresStore({ pool, ...PATIENT });
   await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
 });
+
+rotationCase(certificate, () => server.restart(), { PostgreSQL: [server.url], 'PostgreSQL records': [server.url] });

@@ -15,7 +15,7 @@ import { createClient, createCluster, createSentinel } from '../../support/store
 import { until } from '../../support/time.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { HandshakesCommands, HandshakesConfig, Topology } from './redis-handshakes.worker.js';
-import { PATIENT, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
+import { PATIENT, rotationCase, tlsCases, trusting, useCertificate, type TlsSettings } from './tls-cases.js';
 
 const certificate = await useCertificate();
 const start = (...args: string[]) =>
@@ -28,11 +28,13 @@ const cluster = await start(
 const nodes = await startAll(3, () => start());
 const { port } = nodes[0]!;
 const sentinelPort = await freePort();
-const sentinel = await RedisSentinelProcess.start([
-  ...['port 0', `tls-port ${sentinelPort}`, 'tls-replication yes'],
-  ...[`tls-key-file ${certificate.key}`, `tls-cert-file ${certificate.cert}`, `tls-ca-cert-file ${certificate.cert}`],
-  `sentinel monitor main 127.0.0.1 ${port} 1`,
-]);
+const startSentinel = () =>
+  RedisSentinelProcess.start([
+    ...['port 0', `tls-port ${sentinelPort}`, 'tls-replication yes'],
+    ...[`tls-key-file ${certificate.key}`, `tls-cert-file ${certificate.cert}`, `tls-ca-cert-file ${certificate.cert}`],
+    `sentinel monitor main 127.0.0.1 ${port} 1`,
+  ]);
+let sentinel = await startSentinel();
 afterAll(() => Promise.all([cluster, sentinel, ...nodes].map((server) => server.stop())));
 
 beforeAll(async () => {
@@ -175,4 +177,26 @@ describe.each(['ioredis', 'ioredis5', 'iovalkey'])('close() on %s, during a hand
     }
     expect(uncaught).toEqual([]);
   });
+});
+
+async function restart(): Promise<void> {
+  await Promise.all([sentinel.stop(), ...[cluster, ...nodes].map((server) => server.restart())]);
+  sentinel = await startSentinel();
+  await until(() => isListening(sentinelPort));
+}
+
+const [oneNode, allNodes] = [[urlOf('localhost')], urlsOf('localhost')];
+const sentinels = [`rediss://127.0.0.1:${sentinelPort}`];
+
+rotationCase(certificate, restart, {
+  'Redis on ioredis': oneNode,
+  'Redis on node-redis': oneNode,
+  'Redis records on ioredis': oneNode,
+  'Redis records on node-redis': oneNode,
+  'Sentinel on ioredis': sentinels,
+  'Sentinel on node-redis': sentinels,
+  'Cluster on ioredis': [cluster.url],
+  'Cluster on node-redis': [cluster.url],
+  'Redlock on ioredis': allNodes,
+  'Redlock on node-redis': allNodes,
 });

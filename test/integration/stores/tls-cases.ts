@@ -1,16 +1,19 @@
 // What every store promises about TLS. The servers accept only TLS with a client certificate, so a connection that has
 // lost one of its settings fails.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { errorMonitor, type EventEmitter } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import tls, { type ConnectionOptions, type TLSSocket } from 'node:tls';
+import tls, { type ConnectionOptions } from 'node:tls';
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
 import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
+import { WorkerProcess } from '../../support/workers/worker-process.js';
+import type { RotationCommands, RotationConfig } from './certificate-rotation.worker.js';
 
 type Store = LockStore | RecordStore;
 
@@ -40,6 +43,7 @@ const HOST = 'localhost';
 /** Resolves to 127.0.0.1, but counts as a host name, which the certificate lacks. */
 const OTHER_HOST = '127.1';
 const UNTRUSTED = 'DEPTH_ZERO_SELF_SIGNED_CERT';
+const ROTATION_WORKER = 'test/integration/stores/certificate-rotation.worker.ts';
 
 /** Creates a certificate in a folder that is removed after the spec. */
 export async function useCertificate(): Promise<Certificate & { readonly folder: string }> {
@@ -57,11 +61,10 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
   const cleanUps = useCleanUps();
 
   /** By async context, because the gRPC client of a closed store can still connect during a later test. */
-  const observers = new AsyncLocalStorage<(options: ConnectionOptions, socket: TLSSocket) => void>();
+  const observers = new AsyncLocalStorage<(options: ConnectionOptions, socket: EventEmitter) => void>();
   const { connect } = tls;
   const spy = jest.spyOn(tls, 'connect').mockImplementation((...args) => {
-    // A test can end, and close its store, in the middle of a handshake.
-    const socket = connect(...args).on('error', () => undefined);
+    const socket = connect(...args);
     observers.getStore()?.(args[0] as ConnectionOptions, socket);
     return socket;
   });
@@ -74,7 +77,7 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
   function outcomeOf(store: Store): Promise<unknown> {
     return new Promise((resolve) => {
       const opened = observers.run(
-        (_, socket) => socket.on('error', ({ code }: NodeJS.ErrnoException) => resolve(code)),
+        (_, socket) => socket.on(errorMonitor, ({ code }: NodeJS.ErrnoException) => resolve(code)),
         () => store.open().then(() => resolve('opened'), resolve),
       );
       cleanUps.push(() => Promise.all([store.close(), opened]));
@@ -109,6 +112,51 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
   it.each(Object.entries(withDefaults))('%s refuses an untrusted certificate by default', async (_, create) => {
     expect(await outcomeOf(await create(HOST))).toBe(UNTRUSTED);
   });
+}
+
+/**
+ * Tests a rotation of the certificate, with each store in a process of its own, which an uncaught error ends.
+ *
+ * @param restart restarts the servers, which read the files of `certificate` again
+ * @param stores the URLs of each store's servers
+ */
+export function rotationCase(
+  certificate: Certificate & { readonly folder: string },
+  restart: () => Promise<unknown>,
+  stores: Partial<Record<RotationConfig['store'], readonly string[]>>,
+): void {
+  const cleanUps = useCleanUps();
+  const serve = ({ cert, key }: TlsSettings): Promise<unknown> => {
+    writeFileSync(certificate.cert, cert);
+    writeFileSync(certificate.key, key);
+    return restart();
+  };
+
+  it('runs no call while the certificate is untrusted, and recovers when it is trusted again', async () => {
+    const settings = trusting(certificate);
+    const other = trusting(await createCertificate(mkdtempSync(join(certificate.folder, 'other-'))));
+    const workers = await Promise.all(
+      Object.entries(stores).map(async ([store, urls]) => {
+        const worker = await WorkerProcess.launch<RotationCommands>(ROTATION_WORKER, { store, urls, settings });
+        cleanUps.push(() => worker.kill());
+        return [store, worker] as const;
+      }),
+    );
+    const expectOfAll = async (command: keyof RotationCommands, expected?: unknown): Promise<void> => {
+      const results = workers.map(async ([store, { remote }]) => [store, await remote[command]().catch(String)]);
+      expect(await Promise.all(results)).toEqual(workers.map(([store]) => [store, expected]));
+    };
+
+    await expectOfAll('untilRunning');
+    try {
+      // The file also lists the server's CAs. It keeps the old one, so that only the client has a reason to refuse.
+      await serve({ key: other.key, cert: other.cert + settings.cert });
+      await expectOfAll('observeOutage', ['unavailable']);
+    } finally {
+      await serve(settings);
+    }
+    await expectOfAll('untilRunning');
+  }, 120_000);
 }
 
 /** Some stores connect for notifications only when a caller waits. */
