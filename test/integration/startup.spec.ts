@@ -101,7 +101,12 @@ function starts(outage: () => Outage, stores: Record<string, () => Store>): void
       const connect = jest.spyOn(Socket.prototype, 'connect').mockImplementation(function (this: Socket, ...args) {
         connect.mockRestore();
         hasBlocked = true;
-        process.nextTick(block, connectTimeout + 200);
+        process.nextTick(() => {
+          block(connectTimeout + 200);
+          // A local server could otherwise complete the handshake before the expired timeout is handled.
+          this.pause();
+          setTimeout(() => this.resume(), 50);
+        });
         return this.connect(...args);
       });
       cleanUps.push(() => connect.mockRestore());
@@ -122,6 +127,7 @@ function refuses(cases: Record<string, readonly [reason: RegExp, create: () => S
 
 const changed = (url: string, parts: Partial<URL>): string => Object.assign(new URL(url), parts).href;
 const lazy = { lazyConnect: true };
+const MALFORMED = { tls: { cert: 'x', key: 'x' } };
 
 if (hasServer('redis')) {
   describe('Redis', () => {
@@ -138,7 +144,7 @@ if (hasServer('redis')) {
       'a wrong database': [/DB index/, () => redisStore({ url: `${url()}/99` })],
       'a malformed certificate': [
         /PEM/,
-        () => redisStore({ url: `rediss://127.0.0.1:${server().port}`, options: { tls: { cert: 'x', key: 'x' } } }),
+        () => redisStore({ url: `rediss://127.0.0.1:${server().port}`, options: MALFORMED }),
       ],
       'a subscribed client': [
         /not subscribed/,
@@ -180,7 +186,13 @@ if (hasServer('redis')) {
     starts(() => stopped(...servers.map((server) => server())), {
       locks: () => redlockStore({ urls: urls(), connectTimeout, nodeTimeout: '10s' }),
     });
-    refuses({ 'a wrong database': [/DB index/, () => redlockStore({ urls: urls().map((url) => `${url}/99`) })] });
+    refuses({
+      'a wrong database': [/DB index/, () => redlockStore({ urls: urls().map((url) => `${url}/99`) })],
+      'a malformed certificate': [
+        /PEM/,
+        () => redlockStore({ urls: urls().map((url) => url.replace('redis:', 'rediss:')), options: MALFORMED }),
+      ],
+    });
   });
 }
 

@@ -1,4 +1,4 @@
-import { detailOf, isLockError, isRetryable, LockStoreError } from '../../core/errors/index.js';
+import { codeOf, detailOf, isLockError, isRetryable, LockStoreError } from '../../core/errors/index.js';
 
 /** Creates the error for calls that are made, or still waiting, after a store has been closed. */
 export function closedError(name: string): LockStoreError {
@@ -15,10 +15,10 @@ export function notOpenError(name: string): LockStoreError {
  */
 export function asOpenError(error: unknown): unknown {
   if (!(error instanceof LockStoreError)) return error;
-  const { code, syscall } = Object(error.cause) as NodeJS.ErrnoException;
+  const { syscall } = Object(error.cause) as NodeJS.ErrnoException;
   // ENOENT is also the error of a Unix socket on which the server does not listen yet.
   const refusals = syscall === 'open' ? /^(ENOENT|EACCES)$/ : /^ERR_(INVALID_ARG|OSSL)_/;
-  if (!refusals.test(code ?? '')) return error;
+  if (!refusals.test(codeOf(error) ?? '')) return error;
   return new LockStoreError(error.message, { cause: error.cause, retryable: false });
 }
 
