@@ -133,6 +133,7 @@ if (hasServer('redis')) {
   describe('Redis', () => {
     const server = useServer(() => RedisServer.start({ args: ['--requirepass', 'secret'] }));
     const url = (password = 'secret') => changed(server().url, { password });
+    const address = () => ({ host: '127.0.0.1', port: server().port });
     starts(() => stopped(server()), {
       'locks with ioredis': () => redisStore({ url: url(), ...TIMEOUTS }),
       'locks with node-redis': () => redisStore({ client: createClient({ url: url() }), ...TIMEOUTS }),
@@ -145,6 +146,29 @@ if (hasServer('redis')) {
       'a malformed certificate': [
         /PEM/,
         () => redisStore({ url: `rediss://127.0.0.1:${server().port}`, options: MALFORMED }),
+      ],
+      'a Cluster of ioredis': [/cluster support disabled/, () => redisStore({ client: new Cluster([url()], lazy) })],
+      'a cluster of node-redis': [
+        /cluster support disabled/,
+        () => redisStore({ client: createCluster({ rootNodes: [{ url: url() }] }) }),
+      ],
+      'a Sentinel client of ioredis': [
+        /unknown command/,
+        () =>
+          redisStore({
+            client: new Redis({ name: 'main', sentinels: [address()], sentinelPassword: 'secret', ...lazy }),
+          }),
+      ],
+      'a Sentinel client of node-redis': [
+        /unknown command/,
+        () =>
+          redisStore({
+            client: createSentinel({
+              name: 'main',
+              sentinelRootNodes: [address()],
+              sentinelClientOptions: { password: 'secret' },
+            }),
+          }),
       ],
       'a subscribed client': [
         /not subscribed/,

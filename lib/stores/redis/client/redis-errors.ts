@@ -20,6 +20,8 @@ const PERMANENT = [
   /ERR syntax error|This Redis command is not allowed from script/,
   SCRIPT_CHECK,
   OUTDATED,
+  // A Cluster or Sentinel client has the address of a single server.
+  /ERR (This instance has cluster support disabled|unknown command ['`]sentinel)/i,
   // After a failed SELECT, ioredis would continue in database 0.
   /^ERR (DB index is out of range|SELECT is not allowed)/,
 ];
