@@ -2,7 +2,7 @@ import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
-import { logLockEvents, publishLockEvents } from './nest/event-reporting.js';
+import { logLockEvents, publishLockEvents, startupLog } from './nest/event-reporting.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
 export async function startRuntime(
@@ -19,6 +19,6 @@ export async function startRuntime(
     await engine.close(0);
     throw error;
   }
-  if (!lazyConnect) await engine.open({ timeout: startupTimeout, logger: logger || undefined });
+  if (!lazyConnect) await engine.open({ timeout: startupTimeout, log: logger ? startupLog(logger) : undefined });
   return new LockRuntime(engine, defaults);
 }

@@ -6,6 +6,7 @@ import { openStores } from '../core/engine/open-stores.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { startupLog } from '../nest/event-reporting.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { attempt } from '../utils/attempt.js';
@@ -219,7 +220,7 @@ export class IdempotencyRuntime {
   async start(): Promise<void> {
     const { lazyConnect, startupTimeout: timeout, clock } = this.settings;
     if (lazyConnect) return;
-    const wait = { timeout, logger: this.logger };
+    const wait = { timeout, log: startupLog(this.logger) };
     this.starting ??= openStores(this.backends.values(), wait, clock, this.closing.signal).catch((error: unknown) => {
       this.starting = undefined;
       throw error;

@@ -1,6 +1,6 @@
 import { channel } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
-import type { LoggerService } from '@nestjs/common';
+import { Logger, type LoggerService } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
@@ -93,6 +93,17 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
     fail(what, () => `${what} failed: ${describeCause(error)}`);
+  };
+}
+
+/**
+ * Returns the log of a start-up that waits for a store. It writes errors, because Nest's testing module prints no other
+ * level, and flushes them, because `bufferLogs` would hold them back until the wait is over.
+ */
+export function startupLog(logger: LoggerService): (line: string) => void {
+  return (line) => {
+    logger.error(line);
+    Logger.flush();
   };
 }
 

@@ -1,6 +1,7 @@
 // The rules of the wait for a store at start-up. test/integration/startup.spec.ts applies them to real servers.
 import { describe, expect, it, jest } from '@jest/globals';
 import { Logger, type LoggerService, type ModuleMetadata } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { LockStoreError } from '../../lib/core/errors/index.js';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
@@ -178,6 +179,18 @@ it('a startupTimeout that was probably meant as seconds causes a warning', async
   const logger = new ErrorLog();
   await CONFIGURABLE['LockModule']!(new Server(0), logger, { startupTimeout: 120 });
   expect(logger.warnings).toContainEqual(expect.stringContaining('startupTimeout is 120, which is 120 ms'));
+});
+
+it.each([
+  ['LockModule', (server: Server) => LockModule.forRoot({ store: server.locks() })],
+  ['IdempotencyModule', (server: Server) => IdempotencyModule.forRoot({ records: server.records() })],
+])('bufferLogs does not hold back the failures of %s', async (_, moduleOf) => {
+  const logger = new ErrorLog();
+  const options = { logger, bufferLogs: true, abortOnError: false };
+  const starting = NestFactory.createApplicationContext(moduleOf(new Server(5_000)), options);
+  cleanUps.push(async () => (await starting).close());
+  await elapse(1_000);
+  expect(logger.errors).toEqual([expect.stringContaining('ECONNREFUSED')]);
 });
 
 describe('close() ends the retries', () => {

@@ -23,8 +23,8 @@ interface Openable {
 export interface StartupWait {
   /** For how long failed attempts are retried, in ms. With `0`, there is one attempt. */
   readonly timeout: number;
-  /** Receives the failures that are retried. They are errors, because Nest's testing module prints no other level. */
-  readonly logger?: { error(line: string): unknown } | undefined;
+  /** Receives the first failure of each store that is retried, and then one every few seconds. */
+  readonly log?: ((line: string) => void) | undefined;
 }
 
 /**
@@ -36,7 +36,7 @@ export interface StartupWait {
  */
 export async function openStores(
   stores: Iterable<Openable>,
-  { timeout, logger }: StartupWait,
+  { timeout, log }: StartupWait,
   clock: Clock,
   closed?: AbortSignal,
 ): Promise<void> {
@@ -56,7 +56,7 @@ export async function openStores(
         if (now >= deadline || !isRetryable(error) || ended.signal.aborted) throw error;
         if (now - loggedAt >= LOG_INTERVAL_MS) {
           loggedAt = now;
-          logger?.error(describeRetry(backend, error, deadline - now));
+          log?.(describeRetry(backend, error, deadline - now));
         }
         await pause.sleep(Math.min(backoff(retries, RETRY_BACKOFF), deadline - now));
       }

@@ -4,6 +4,7 @@ import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/open-stor
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 import { RecordBackend } from '../../idempotency/record-backend.js';
+import { startupLog } from '../../nest/event-reporting.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
@@ -34,7 +35,7 @@ export function provideIdempotencyStore(
       const logger = new Logger('IdempotencyStore');
       const backend = new RecordBackend('default', records, (warning) => logger.warn(warning));
       registry.registerSource(nonReentrant(backend.store, outageReporter(logger)));
-      await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, logger }, systemClock);
+      await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(logger) }, systemClock);
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
       return { onApplicationShutdown: () => backend.close() };
     },

@@ -7,6 +7,7 @@ import { DEFAULT_STARTUP_TIMEOUT } from '../../core/engine/open-stores.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
+import { startupLog } from '../../nest/event-reporting.js';
 
 /**
  * The result of {@link NestjsLockStore.acquire}.
@@ -76,7 +77,7 @@ export class NestjsLockStore {
 
   /** Connects to the store, with retries for up to 30 s. Optional: otherwise the first call connects. */
   open(): Promise<void> {
-    return this.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT, logger: new Logger('NestjsLockStore') });
+    return this.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(new Logger('NestjsLockStore')) });
   }
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {
