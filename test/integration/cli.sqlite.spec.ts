@@ -132,7 +132,7 @@ describe('the command line', () => {
     const { status, err } = await run(['list', '--url', `postgres://app@${address}/shop`]).finally(() =>
       server.close(),
     );
-    expect([status, err, attempts]).toEqual([2, expect.stringContaining(address), 1]);
+    expect([status, err, attempts]).toEqual([1, expect.stringContaining(address), 1]);
   });
 
   it('does not print the password of a URL that it refuses', async () => {
