@@ -44,6 +44,8 @@ async function heldTwice(family: string): Promise<{ stale: Hold; holder: Hold }>
   const old = await set.killMaster();
   set.lag(0);
   await set.promoted(old);
+  // The leading sentinel announces the new master only after this, and ioredis then drops its requests in flight.
+  await set.waitForReplicas(1);
   const holder = await b.acquire(key, { ttl: TTL, wait: WAIT });
   return { stale, holder };
 }
