@@ -50,7 +50,8 @@ export async function openStores(
     let loggedAt = -Infinity;
     for (let retries = 0; ; retries += 1) {
       try {
-        return await backend.open();
+        await backend.open();
+        return;
       } catch (error) {
         const now = clock.now();
         if (now >= deadline || !isRetryable(error) || ended.signal.aborted) throw error;

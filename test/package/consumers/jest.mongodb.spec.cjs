@@ -1,5 +1,6 @@
 // The e2e test of an application on MongoDB. Jest runs it as CommonJS, where a driver cannot use import().
 require('reflect-metadata');
+const { test } = require('@jest/globals');
 const { Module } = require('@nestjs/common');
 const { NestFactory } = require('@nestjs/core');
 const api = require('nestjs-distributed-lock');
