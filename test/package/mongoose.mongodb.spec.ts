@@ -33,7 +33,8 @@ test.each([
     const printed = (start: string) =>
       lines().flatMap((line) => (line.startsWith(start) ? line.slice(start.length) : []));
     await until(() => printed('claimed ').length >= 3 || instances.some(({ isClosed }) => isClosed), 60_000);
-    expect(lines().filter((line) => !/^(http|ran|claimed)/.test(line))).toEqual([]);
+    // On a busy machine, `cron` 4 warns of a timer that is late.
+    expect(lines().filter((line) => !/^(http|ran|claimed|\[Cron\] Missed)/.test(line))).toEqual([]);
 
     const deliver = async (address: string): Promise<string> => {
       const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"id":"7"}' };
