@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { stripVTControlCharacters } from 'node:util';
 import { blocksOf, type Example } from '../support/documentation.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
-import { freePort } from '../../tools/servers/ports.js';
+import { freePort, isListening } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
@@ -15,6 +15,7 @@ jest.setTimeout(TIMEOUT_MS);
 
 const TUTORIAL = 'docs/tutorial.md';
 const START_SHOP = 'npm run shop\n';
+const PORTS = ['3001', '3002'];
 const START_TIMEOUT_MS = 180_000;
 /** The period of the tutorial's cron job. */
 const TICK_MS = 5_000;
@@ -40,9 +41,8 @@ const sandbox = useSandbox();
 beforeAll(async () => {
   const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
   servers.push(redis, postgres);
+  for (const port of PORTS) replacements.set(port, String(await freePort()));
   replacements
-    .set('3001', String(await freePort()))
-    .set('3002', String(await freePort()))
     .set('redis://localhost:6379', redis.url)
     .set('postgres://user:password@localhost/shop', postgres.url)
     .set('install nestjs-distributed-lock', `install ${sandbox.tarball}`);
@@ -120,6 +120,8 @@ async function restartShop(): Promise<string> {
     if (hasExited || /exited with code|WARN|ERROR/.test(terminal.log)) throw new Error(terminal.log);
     return terminal.log.match(/successfully started.*\n/g)?.length === 2;
   }, START_TIMEOUT_MS);
+  // Nest logs that line before it listens.
+  for (const port of PORTS) await until(() => isListening(Number(replacements.get(port))));
   return terminal.log;
 }
 
