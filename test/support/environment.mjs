@@ -21,11 +21,20 @@ class InertFinalizationRegistry {
 }
 
 const LOG_LINES = 40;
+/** The smallest step that is reported, in ms. Leases allow for less than 20 ms of drift at the tests' usual `ttl`. */
+const CLOCK_STEP_MS = 10;
 
-/** Jest's Node environment. It shows the servers' logs at a failure, and cleans up what would outlive a spec. */
+/** Changes only if the system clock is stepped. A spec's fake timers do not reach this module. */
+const clockOffset = () => Date.now() - performance.now();
+
+/**
+ * Jest's Node environment. At a failure, it shows the servers' logs and any step of the system clock. It also cleans up
+ * what would outlive a spec.
+ */
 export default class Environment extends TestEnvironment {
   /** The servers whose log has been shown. Later failures of a spec are usually caused by the first. */
   #shown = new WeakSet();
+  #clockOffsetAtStart = 0;
 
   /** Registered by ServerProcess. */
   get #servers() {
@@ -40,7 +49,20 @@ export default class Environment extends TestEnvironment {
   }
 
   handleTestEvent({ name, test }) {
+    if (name === 'test_start') this.#clockOffsetAtStart = clockOffset();
     if (name !== 'test_fn_failure') return;
+    this.#reportClockStep(test);
+    this.#showLogs(test);
+  }
+
+  /** Servers expire leases by the system clock, which the host of a virtual machine can step at any time. */
+  #reportClockStep(test) {
+    const step = Math.round(clockOffset() - this.#clockOffsetAtStart);
+    if (Math.abs(step) < CLOCK_STEP_MS) return;
+    test.errors.push(new Error(`The system clock was stepped by ${step} ms during this test.`));
+  }
+
+  #showLogs(test) {
     for (const server of this.#servers.filter((each) => !this.#shown.has(each))) {
       this.#shown.add(server);
       const log = server.output.trimEnd().split('\n').slice(-LOG_LINES).join('\n');
