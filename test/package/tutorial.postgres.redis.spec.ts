@@ -117,7 +117,8 @@ async function restartShop(): Promise<string> {
   shop = terminal;
   await until(() => {
     const hasExited = (terminal.leader.exitCode ?? terminal.leader.signalCode) !== null;
-    if (hasExited || /exited with code|WARN|ERROR/.test(terminal.log)) throw new Error(terminal.log);
+    const problem = /.*(exited with code|WARN|ERROR).*/.exec(terminal.log)?.[0];
+    if (hasExited || problem) throw new Error(`${problem ?? 'The shop has exited.'}\n\n${terminal.log}`);
     return terminal.log.match(/successfully started.*\n/g)?.length === 2;
   }, START_TIMEOUT_MS);
   // Nest logs that line before it listens.
