@@ -98,7 +98,8 @@ describe.each(families)('%s: a master that is killed', (family) => {
     async () => {
       const [a, b] = [await fixture.start(family), await fixture.start(family)];
       const hold = await a.acquire(key, { ttl: 60_000 });
-      const waiting = b.acquire(key, { wait: 60_000 });
+      // Checked at the grant, because the sentinels may fail over a second time, which can lose the lock.
+      const waiting = b.acquire(key, { wait: 60_000 }).then((next) => ({ next, wasHeld: next.checkHeld() }));
       await until(async () => (await fixture.queued(key)) === 1);
       await set.waitForReplicas(2);
       // The sentinels are alerted only after the call, so that the failover cannot overtake it.
@@ -108,8 +109,8 @@ describe.each(families)('%s: a master that is killed', (family) => {
       expect(await hold.release()).toBe(false);
       await set.alert();
       await set.promoted(old);
-      const next = await waiting;
-      expect(next.checkHeld()).toBe(true);
+      const { next, wasHeld } = await waiting;
+      expect(wasHeld).toBe(true);
       await next.release();
     },
     4 * FAILOVER,
