@@ -160,16 +160,15 @@ export function routeParameters(controller: object, method: string): RouteParame
 }
 
 /**
- * Returns the index of the first `@Res()` or `@Next()` of a route handler, or `undefined` if Nest sends the
- * response. With `passthrough`, `@Render()`, `@Redirect()` or `@Sse()`, Nest always sends it.
+ * Whether Nest leaves the response to a route handler, because that has `@Res()` or `@Next()`. With `passthrough`,
+ * `@Render()`, `@Redirect()` or `@Sse()`, Nest always sends it.
  */
-export function responseParameterIndex(context: ExecutionContext, method: string | symbol): number | undefined {
+export function hasManualResponse(context: ExecutionContext, method: string | symbol): boolean {
   const [controller, handler] = [context.getClass(), context.getHandler()];
   const isSentByNest =
     Reflect.getMetadata(RESPONSE_PASSTHROUGH_METADATA, controller, method) === true ||
     [RENDER_METADATA, REDIRECT_METADATA, SSE_METADATA].some((key) => Reflect.hasMetadata(key, handler));
-  const found = parameterDecorators(controller, method).filter(({ type }) => RESPONSE_TYPES.includes(type));
-  return isSentByNest || found.length === 0 ? undefined : Math.min(...found.map(({ index }) => index));
+  return !isSentByNest && parameterDecorators(controller, method).some(({ type }) => RESPONSE_TYPES.includes(type));
 }
 
 /**

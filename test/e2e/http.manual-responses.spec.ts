@@ -2,19 +2,35 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Header, HttpCode, Next, Query, Redirect, Res, type INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
+import { Readable, type Writable } from 'node:stream';
 import { defer, Observable } from 'rxjs';
-import { DistributedLock, LockService, type Lock } from '../../lib/index.js';
+import { DistributedLock, LockService, type ContendedCall, type Lock } from '../../lib/index.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
 
 interface Reply {
   status(status: number): Reply;
   send(body: unknown): unknown;
+  /** Node's response, on Fastify. */
+  readonly raw?: Writable;
 }
 
 const SKIP = { onContended: 'skip' } as const;
 
 const sendLater = (reply: Reply): void => void setTimeout(() => reply.status(409).send('later'), 20);
+
+/** Returns the response, whose headers have not been sent yet. */
+const pipeCopy = (reply: Reply): Writable => Readable.from(['last ', 'copy']).pipe(reply.raw ?? (reply as never));
+
+const replyOf = ({ context }: Partial<ContendedCall>): Reply => context!.switchToHttp().getResponse();
+
+/** What the module's function does, by the first argument of the route. */
+const DEFAULT_ACTIONS: Record<string, (info: Partial<ContendedCall>) => unknown> = {
+  return: () => 'busy',
+  log: (info) => void Object.values({ ...info }),
+  send: (info) => replyOf(info).status(409).send('sent'),
+  pipe: (info) => pipeCopy(replyOf(info)),
+};
 
 @Controller()
 class Reports {
@@ -45,22 +61,28 @@ class Reports {
   @DistributedLock('report', SKIP)
   async redirect(@Res() _reply: Reply): Promise<void> {}
 
-  @Get('nothing')
-  @DistributedLock('report', { onContended: () => undefined })
-  async nothing(@Res() _reply: Reply): Promise<void> {}
+  @Get('null')
+  @DistributedLock('report', { onContended: () => null })
+  async empty(@Res() _reply: Reply): Promise<void> {}
 
   @Get('value')
   @DistributedLock('report', { onContended: (_, day: string) => ({ busy: day }) })
   async value(@Query('day') _day: string, @Res() _reply: Reply): Promise<void> {}
 
+  @Get('declared-value')
+  @DistributedLock('report', { onContended: (_, _reply: Reply) => 'busy' })
+  async declaredValue(@Res() _reply: Reply): Promise<void> {}
+
   @Get('default')
   @DistributedLock('report')
-  async byDefault(@Res() _reply: Reply): Promise<void> {}
+  async byDefault(@Query('action') _action: string, @Res() _reply: Reply): Promise<void> {}
+
+  @Get('default-skip')
+  @DistributedLock('report', SKIP)
+  async overriddenDefault(@Query('action') _action: string, @Res() _reply: Reply): Promise<void> {}
 
   @Get('context')
-  @DistributedLock('report', {
-    onContended: ({ context }) => sendLater(context!.switchToHttp().getResponse()),
-  })
+  @DistributedLock('report', { onContended: (info) => sendLater(replyOf(info)) })
   async viaContext(@Res() _reply: Reply): Promise<void> {}
 
   @Get('context-value')
@@ -72,6 +94,24 @@ class Reports {
     onContended: (_, reply: Reply) => sendLater(reply),
   })
   async later(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('rest')
+  @DistributedLock('report', { onContended: (_, ...args: [Reply]) => sendLater(...args) })
+  async rest(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('rest-pipe')
+  @DistributedLock('report', { onContended: (_, ...args: [Reply]) => pipeCopy(...args) })
+  async restPipe(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('chained')
+  @DistributedLock('report', { onContended: (_, reply: Reply) => reply.status(409).send('sent') })
+  async chained(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('observable-later')
+  @DistributedLock('report', { onContended: (_, reply: Reply) => defer(async () => sendLater(reply)) })
+  observableLater(@Res() reply: Reply): Observable<unknown> {
+    return defer(async () => void reply.send('ran'));
+  }
 }
 
 describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, open }) => {
@@ -82,7 +122,7 @@ describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, o
 
   beforeAll(async () => {
     const module = await Test.createTestingModule({
-      imports: [lockModule({ wait: 0, onContended: () => 'busy' })],
+      imports: [lockModule({ wait: 0, onContended: (info, action) => DEFAULT_ACTIONS[action as string]!(info) })],
       controllers: [Reports],
     })
       .setLogger(log)
@@ -99,12 +139,21 @@ describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, o
     ['next', { status: 200, body: '' }],
     ['passthrough', { status: 200, body: '' }],
     ['redirect', { status: 302, headers: { location: '/done' } }],
-    ['nothing', { status: 200, body: '' }],
+    ['null', { status: 200, body: '' }],
     ['value?day=monday', { status: 200, body: '{"busy":"monday"}' }],
-    ['default', { status: 200, body: 'busy' }],
+    ['declared-value', { status: 200, body: 'busy' }],
+    ['default?action=return', { status: 200, body: 'busy' }],
+    ['default?action=log', { status: 200, body: '' }],
+    ['default?action=send', { status: 409, body: 'sent' }],
+    ['default?action=pipe', { status: 200, body: 'last copy' }],
+    ['default-skip?action=return', { status: 200, body: '' }],
     ['context', { status: 409, body: 'later' }],
     ['context-value', { status: 200, body: 'http' }],
     ['later', { status: 409, body: 'later' }],
+    ['rest', { status: 409, body: 'later' }],
+    ['rest-pipe', { status: 200, body: 'last copy' }],
+    ['chained', { status: 409, body: 'sent' }],
+    ['observable-later', { status: 409, body: 'later' }],
   ])(
     'responds once to /%s',
     async (path, expected) => {

@@ -30,8 +30,8 @@ export interface DistributedLockOptions<
    *
    * A function also receives the method's arguments, and the instance as `this`. Its result replaces the method's, and
    * may be a value or have the method's return type. A handler that is skipped responds without content, whatever its
-   * return type. On a route with `@Res()`, a function must send the response if it declares that parameter, or if it
-   * reads `context` and returns no value.
+   * return type. On a route with `@Res()`, the function stands in for the handler: a value that it returns is sent, and
+   * otherwise it must respond by itself.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**

@@ -1,5 +1,4 @@
 import { AsyncResource } from 'node:async_hooks';
-import { Stream } from 'node:stream';
 import type { ExecutionContext } from '@nestjs/common';
 import { EMPTY, isObservable, Observable, of, takeWhile, type Subscriber } from 'rxjs';
 import type { Lock, LockBody } from '../../core/engine/lock.js';
@@ -15,7 +14,7 @@ import { warnIfHung } from '../interceptors/hung-holder.js';
 import { LockScope } from '../interceptors/lock-scope.js';
 import { emptyResultOf, sendResult } from '../interceptors/transports.js';
 import { isEndless } from '../lock-metadata.js';
-import { responseParameterIndex } from '../nest-internals.js';
+import { hasManualResponse } from '../nest-internals.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import type { BodyProbe } from './body-probe.js';
 import { streamShapeOf, type Method } from '../method-decorator.js';
@@ -92,7 +91,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     const bodySignal = (locked.abortOnDisconnect ?? ref.abortOnDisconnect) ? request?.watchDisconnect() : undefined;
     const signal = anyOf(cancelsWait ? bodySignal : undefined, unsubscribed);
     const fallback = fallbackOf(locked, runtime, { self, args, context: request?.context });
-    const options = fallback ? { ...locked.options, onContended: fallback.call } : locked.options;
+    const options = fallback ? { ...locked.options, onContended: fallback } : locked.options;
     let hasRun = false as boolean;
     const watchedBody: LockBody<unknown> = (lock) => {
       hasRun = true;
@@ -100,7 +99,7 @@ function lockedCall(locked: LockedMethod, self: unknown, args: readonly never[])
     };
     const result = await runtime.withLock(keys, options, watchedBody, { signal, bodySignal, endless });
     if (hasRun || scope === undefined || request === undefined) return result;
-    if (routeHandler !== undefined) respondInPlaceOfHandler(locked, request, fallback, result);
+    if (routeHandler !== undefined) respondInPlaceOfHandler(locked, request, result);
     return result === undefined ? emptyResultOf(request.context) : result;
   }
 
@@ -138,56 +137,25 @@ function anyOf(first: AbortSignal | undefined, second: AbortSignal | undefined):
   return first && second ? AbortSignal.any([first, second]) : (first ?? second);
 }
 
-/** An `onContended` function that is bound to the instance, context and arguments of a call. */
-interface Fallback {
-  readonly call: (info: ContendedInfo) => unknown;
-  /** How many of the method's parameters the function declares. */
-  readonly arity: number;
-  hasReadContext: boolean;
-}
-
-/** Returns the `onContended` function of the method, or else that of the module. */
+/** Binds the `onContended` function of the method, or else that of the module, to a call. */
 function fallbackOf(
   { onContended, options }: LockedMethod,
   { defaults }: LockRuntime,
   { self, args, context }: Pick<ContendedCall, 'context'> & { readonly self: unknown; readonly args: readonly never[] },
-): Fallback | undefined {
+): ((info: ContendedInfo) => unknown) | undefined {
   const action: LockedMethod['onContended'] | string = onContended ?? options.onContended ?? defaults.onContended;
-  if (typeof action !== 'function') return undefined;
-  const fallback: Fallback = {
-    call(info) {
-      const contended = {
-        ...info,
-        get context() {
-          fallback.hasReadContext = true;
-          return context;
-        },
-      };
-      return action.call(self, contended, ...args);
-    },
-    arity: action.length - 1,
-    hasReadContext: false,
-  };
-  return fallback;
+  return typeof action === 'function' ? (info) => action.call(self, { ...info, context }, ...args) : undefined;
 }
 
 /**
  * Responds for a contended route that has `@Res()` or `@Next()`, whose result Nest ignores.
  *
- * An `onContended` function sends the response itself if it declares that parameter, or reads `context` and returns no
- * value. `headersSent` cannot show this, because `sendFile()` and Fastify's hooks write asynchronously.
+ * The method's own `onContended` function stands in for the handler, so the response is its own unless it returns a
+ * value. `headersSent` cannot decide that, because `sendFile()` and Fastify's hooks write asynchronously.
  */
-function respondInPlaceOfHandler(
-  { name }: LockedMethod,
-  request: CurrentRequest,
-  fallback: Fallback | undefined,
-  result: unknown,
-): void {
-  const index = responseParameterIndex(request.context, name);
-  if (index === undefined || request.state !== 'active') return;
-  // Express's methods and pipe() return the response, which is a stream.
-  const hasValue = result !== undefined && !(result instanceof Stream);
-  if (fallback && (index < fallback.arity || (fallback.hasReadContext && !hasValue))) return;
+function respondInPlaceOfHandler({ name, onContended }: LockedMethod, request: CurrentRequest, result: unknown): void {
+  if (!hasManualResponse(request.context, name) || request.state !== 'active') return;
+  if (onContended !== undefined && (result === undefined || isObservable(result))) return;
   sendResult(request.context, result);
 }
 

@@ -54,7 +54,9 @@ export function emptyResultOf(context: ExecutionContext): unknown {
 
 /** Sends a result as the response of an HTTP route, as Nest would, unless a response has begun. */
 export function sendResult(context: ExecutionContext, result: unknown): void {
-  if (httpResponseOf(context)?.headersSent !== false) return;
+  const response = httpResponseOf(context);
+  // pipe() returns the response before it has written the headers.
+  if (response?.headersSent !== false || result === response) return;
   // Express 4 would take a number for the status.
   const body = typeof result === 'number' ? String(result) : (result ?? undefined);
   context.getArgByIndex<{ send(body: unknown): unknown }>(1).send(body);
