@@ -21,7 +21,8 @@ const ignore = (): void => undefined;
 export function deferErrors<Wait extends Promise<unknown> | undefined>(result: unknown, wait: Wait): Wait {
   if (wait === undefined) return wait;
   for (const object of objectsIn(result)) {
-    if (object instanceof EventEmitter) DeferredErrors.of(object as EventEmitter).deferUntil(wait);
+    if (object instanceof EventEmitter && !Object.isFrozen(object))
+      DeferredErrors.of(object as EventEmitter).deferUntil(wait);
     // A subclass of Promise can be a lazy query, which catch() would start.
     else if (types.isPromise(object) && object.constructor.name === 'Promise') object.catch(ignore);
   }
@@ -50,6 +51,8 @@ function isInspectable(value: unknown): value is object {
 }
 
 const deferred = new WeakMap<EventEmitter, DeferredErrors>();
+/** An emitter's own methods can have side effects: `on()` starts to consume a change stream of Mongoose. */
+const base = EventEmitter.prototype;
 
 interface ErrorEvent {
   readonly args: unknown[];
@@ -64,8 +67,7 @@ class DeferredErrors {
 
   private constructor(private readonly emitter: EventEmitter) {
     // First, so that it still sees the listeners that were added with once().
-    emitter.prependListener('error', this.#onError);
-    emitter.on('newListener', this.#onNewListener);
+    base.prependListener.call(emitter, 'error', this.#onError);
   }
 
   static of(emitter: EventEmitter): DeferredErrors {
@@ -82,10 +84,12 @@ class DeferredErrors {
   }
 
   get #listeners() {
-    return this.emitter.rawListeners('error').filter((listener) => listener !== this.#onError);
+    return base.rawListeners.call(this.emitter, 'error').filter((listener) => listener !== this.#onError);
   }
 
   readonly #onError = (...args: unknown[]): void => {
+    // No earlier, because it makes Node call the emitter's own emit(), with an event that Socket.IO refuses.
+    if (this.#events.length === 0) base.on.call(this.emitter, 'newListener', this.#onNewListener);
     this.#events.push({ args, notified: new Set(this.#listeners) });
   };
 
@@ -104,10 +108,10 @@ class DeferredErrors {
   }
 
   #endWait(): void {
-    if ((this.#waits -= 1) > 0) return;
+    if ((this.#waits -= 1) > 0 || Object.isFrozen(this.emitter)) return;
     deferred.delete(this.emitter);
-    this.emitter.removeListener('error', this.#onError);
-    this.emitter.removeListener('newListener', this.#onNewListener);
+    base.removeListener.call(this.emitter, 'error', this.#onError);
+    base.removeListener.call(this.emitter, 'newListener', this.#onNewListener);
     // Not thrown: some emitters, such as an HTTP response body, emit an error only because of our listener.
     for (const { args } of this.#events.filter(({ notified }) => notified.size === 0)) {
       process.emitWarning("The result of a locked or idempotent call emitted an 'error' event that had no listener", {

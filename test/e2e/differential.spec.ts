@@ -1,5 +1,7 @@
 // Runs one application without the package and with a lock on a free key, and compares what can be observed from the
 // outside.
+import { S3Client } from '@aws-sdk/client-s3';
+import { Upload } from '@aws-sdk/lib-storage';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
@@ -29,8 +31,12 @@ import { Test } from '@nestjs/testing';
 import * as Sentry from '@sentry/nestjs';
 import { SentryGlobalFilter, SentryModule } from '@sentry/nestjs/setup';
 import { Queue, type Job } from 'bullmq';
-import { EventEmitter } from 'node:events';
+import mongoose from 'mongoose';
+import { randomUUID } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { createReadStream } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import {
@@ -48,9 +54,11 @@ import {
 import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
+import { MongodbReplicaSet } from '../../tools/servers/mongodb-replica-set.js';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
+import { useCleanUps } from '../support/clean-ups.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
@@ -132,6 +140,7 @@ class Translate implements NestInterceptor {
   }
 }
 
+const cleanUps = useCleanUps();
 const reported: string[] = [];
 let redis: RedisServer | undefined;
 const PASSWORD = 's3cret';
@@ -187,6 +196,11 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
     @Locked('export')
     async export(): Promise<Readable> {
       return Readable.from(['a', 'b']);
+    }
+
+    @Locked('create')
+    async create<T>(factory: () => T): Promise<T> {
+      return factory();
     }
 
     @Locked('open')
@@ -406,6 +420,42 @@ describe.each(platforms.slice(0, 2))('an application on %s', (name, platform) =>
     expect(await compare(({ http }) => http('export'))).toMatchObject({ body: '["a","b"]' });
   });
 
+  it('returns the same frozen emitter, and lets the caller freeze one', async () => {
+    const results = await compare(async ({ orders }) => {
+      const emitters = [
+        await orders.create(() => Object.freeze(new EventEmitter())),
+        Object.freeze(await orders.create(() => new EventEmitter())),
+      ];
+      await nextTurn();
+      return emitters.map((emitter) => Object.isFrozen(emitter));
+    });
+    expect(results).toEqual([true, true]);
+  });
+
+  it('reports the same progress of a returned Upload of the AWS SDK', async () => {
+    const bucket = createServer((request, response) => request.resume().on('end', () => response.end()));
+    await once(bucket.listen(0, '127.0.0.1'), 'listening');
+    process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true';
+    const client = new S3Client({
+      endpoint: `http://127.0.0.1:${(bucket.address() as AddressInfo).port}`,
+      region: 'local',
+      credentials: { accessKeyId: 'key', secretAccessKey: 'secret' },
+    });
+    cleanUps.push(() => bucket.close(), client.destroy.bind(client));
+    const reports = await compare(async ({ orders }) => {
+      const loaded: unknown[] = [];
+      const upload = await orders.create(() =>
+        new Upload({ client, params: { Bucket: 'reports', Key: 'daily', Body: 'report' } }).on(
+          'httpUploadProgress',
+          (progress) => loaded.push(progress.loaded),
+        ),
+      );
+      await upload.done();
+      return loaded;
+    });
+    expect(reports).toEqual([6]);
+  });
+
   it('has the same results and errors in GraphQL', async () => {
     const results = await compare(({ graphql }) => forEachOutcome(graphql));
     expect(results['object']).toEqual([200, { data: { act: '{"paid":true}' } }]);
@@ -486,6 +536,28 @@ describe.each(platforms.slice(0, 2))('an application on %s', (name, platform) =>
         );
         expect(codes).toEqual(['ENOENT', 'ENOENT', 'ENOENT']);
       });
+
+      if (hasServer('mongodb') && name === 'Express')
+        it('delivers the same changes from a returned change stream of Mongoose', async () => {
+          const set = await MongodbReplicaSet.start({}, 1);
+          cleanUps.push(() => set.stop());
+          const connection = await mongoose.createConnection(set.url).asPromise();
+          cleanUps.push(() => connection.close());
+          const totals = await compare(async ({ orders }) => {
+            const model = connection.model(randomUUID(), new mongoose.Schema({ total: Number }));
+            await model.init();
+            const { operationTime: startAtOperationTime } = await connection.db!.command({ ping: 1 });
+            const inserted = await model.insertMany([{ total: 1 }, { total: 2 }, { total: 3 }]);
+            const inserts = [{ $match: { operationType: 'insert' } }];
+            const changes = await orders.create(() => model.watch(inserts, { startAtOperationTime }));
+            const seen: unknown[] = [];
+            while (seen.length < inserted.length)
+              seen.push(((await changes.next()) as { fullDocument: { total: number } }).fullDocument.total);
+            await changes.close();
+            return seen;
+          }, remote());
+          expect(totals).toEqual([1, 2, 3]);
+        });
 
       // Express sends only a StreamableFile, which test/package/consumers/downloads.mjs tests on each version of Nest.
       if (name === 'Fastify')

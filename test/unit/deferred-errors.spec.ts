@@ -52,6 +52,18 @@ describe('deferErrors()', () => {
     expect(touched).not.toHaveBeenCalled();
   });
 
+  it('calls no method of an emitter, also while its caller adds a listener', async () => {
+    const [emitter, touched] = [new EventEmitter(), jest.fn()];
+    // A socket of Socket.IO throws if it is asked to emit 'newListener'.
+    for (const name of Object.keys(EventEmitter.prototype).filter((each) => !each.startsWith('_')))
+      Object.assign(emitter, { [name]: touched });
+    await deferErrors(emitter, Promise.resolve());
+    EventEmitter.prototype.on.call(emitter, 'error', jest.fn());
+    EventEmitter.prototype.emit.call(emitter, 'error', error);
+    await nextTurn().then(nextTurn);
+    expect(touched).not.toHaveBeenCalled();
+  });
+
   it('reads a limited part of a large result, and the nearest properties first', async () => {
     const [near, far] = [new EventEmitter(), new EventEmitter()];
     const wait = deferErrors({ rows: [...Array.from({ length: 5_000 }, () => ({})), far], near }, Promise.resolve());

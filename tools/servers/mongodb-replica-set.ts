@@ -9,20 +9,20 @@ const ELECTION_LIMIT_MS = 60_000;
 /** Settings with which a failover takes about two seconds instead of twelve. */
 export const FAST_ELECTIONS = { electionTimeoutMillis: 1_500, heartbeatIntervalMillis: 250 };
 
-/** A replica set of three members that hold data. */
+/** A replica set whose members all hold data. */
 export class MongodbReplicaSet {
   private constructor(readonly members: readonly MongodbServer[]) {}
 
   /** @param settings the `settings` of the set's configuration */
-  static async start(settings: Document = {}): Promise<MongodbReplicaSet> {
+  static async start(settings: Document = {}, size = 3): Promise<MongodbReplicaSet> {
     const args = ['--replSet', NAME, '--oplogSize', '64'];
-    const set = new MongodbReplicaSet(await startAll(3, () => MongodbServer.start({ args })));
+    const set = new MongodbReplicaSet(await startAll(size, () => MongodbServer.start({ args })));
     try {
       const members = set.members.map(({ host }, _id) => ({ _id, host }));
       await set.members[0]!.command({ replSetInitiate: { _id: NAME, members, settings } });
       const primary = await set.primary();
       // Returns when all members replicate.
-      await primary.command({ create: 'ready', writeConcern: { w: 3, wtimeout: ELECTION_LIMIT_MS } }, 'set');
+      await primary.command({ create: 'ready', writeConcern: { w: size, wtimeout: ELECTION_LIMIT_MS } }, 'set');
       return set;
     } catch (error) {
       await set.stop();
