@@ -1,4 +1,5 @@
 import type { Clock, RecordState, RecordWatch, Timer } from '../core/contract/index.js';
+import { Deadline } from '../core/deadline.js';
 import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import {
@@ -17,10 +18,7 @@ import type { RecordBackend } from './record-backend.js';
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
-/**
- * How long a call beyond `maxWaiters` waits for the store's reply. It exceeds `MAX_SILENCE_MS`, because a burst of
- * calls stalls the event loop, which must not be reported as an outage.
- */
+/** How long a call beyond `maxWaiters` waits for the store's reply. */
 const MAX_SURPLUS_WAIT_MS = 1_000;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
@@ -236,8 +234,11 @@ export class CallQueue {
     const { wait } = waiter.call;
     const isFailing = this.#failure !== undefined;
     if (waiter.isSurplus) {
-      if (isFailing) this.#reject(waiter, this.#diagnose(waiter));
-      else this.#awaitDeadline(waiter, wait > 0 ? Math.min(wait, MAX_SURPLUS_WAIT_MS) : MAX_SURPLUS_WAIT_MS);
+      const refuse = (): void => this.#reject(waiter, this.#diagnose(waiter));
+      // A stall of the event loop can also delay the request, but uses up only one half of the time.
+      const half = Math.min(wait || Infinity, MAX_SURPLUS_WAIT_MS) / 2;
+      if (isFailing) refuse();
+      else waiter.timer = new Deadline(half, () => (waiter.timer = new Deadline(half, refuse)));
     } else if (wait > 0) {
       this.#awaitDeadline(waiter, wait);
     } else if (isFailing) {

@@ -162,6 +162,9 @@ describe('maxWaiters', () => {
   const outcomesOf = (calls: Promise<unknown>[]) =>
     Promise.all(calls.map((call) => call.catch((error: unknown) => (error as { code: string }).code)));
 
+  /** Rounded down to 10 ms, because a `Deadline` lets the event loop run before it expires. */
+  const elapsedSince = (start: number): number => Math.floor((performance.now() - start) / 10) * 10;
+
   it('admits 100 calls behind the first one by default, and refuses the others before the run ends', async () => {
     const { idempotency } = await start();
     const calls = Array.from({ length: 150 }, () => idempotency.run('k', () => elapse(5_000, 'done')));
@@ -203,11 +206,25 @@ describe('maxWaiters', () => {
     for (let wave = 0; wave < 2; wave += 1) {
       const begun = performance.now();
       expect(await outcomesOf([run(), run()])).toEqual(Array(2).fill('LOCK_UNAVAILABLE'));
-      expect(performance.now() - begun).toBe(after);
+      expect(elapsedSince(begun)).toBe(after);
     }
     expect(acquire).toHaveBeenCalledTimes(1);
     acquire.mockRestore();
     expect(await admitted).toEqual(['ran', 'ran']);
+  });
+
+  it.each([
+    [100, 100],
+    [0, 1_000],
+    [Infinity, 1_000],
+  ])('lets a surplus call with a wait of %d ms wait %d ms for a silent store', async (wait, expected) => {
+    const { records, acquire } = counted();
+    const { idempotency } = await start({ records, maxWaiters: 0 });
+    acquire.mockImplementationOnce(() => elapse(3_000).then(() => Promise.reject(new Error('no reply'))));
+    const [admitted, begun] = [idempotency.run('k', () => 'ran'), performance.now()];
+    expect(await outcomesOf([idempotency.run('k', { wait }, () => 'ran')])).toEqual(['LOCK_UNAVAILABLE']);
+    expect(elapsedSince(begun)).toBe(expected);
+    await admitted;
   });
 
   it('bounds the calls that outlast a round trip, however repeats of a failing call arrive', async () => {

@@ -13,6 +13,7 @@ import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { block, elapse, nextTurn } from '../../support/time.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -84,15 +85,45 @@ describe.each([
   });
 });
 
-describe.each([
-  [
-    'PostgreSQL',
-    postgres,
-    (connection: string, commandTimeout?: number) => postgresRecords({ connection, commandTimeout }),
-  ],
-  ['MySQL', mysql, (connection: string, commandTimeout?: number) => mysqlRecords({ connection, commandTimeout })],
-  ['Redis', redis, (url: string, commandTimeout?: number) => redisRecords({ url, commandTimeout })],
-])('a stall of %s', (_, server, create) => {
+const STORES: [string, TestServer, (url: string, commandTimeout?: number) => RecordStore][] = [
+  ['PostgreSQL', postgres, (connection, commandTimeout) => postgresRecords({ connection, commandTimeout })],
+  ['MySQL', mysql, (connection, commandTimeout) => mysqlRecords({ connection, commandTimeout })],
+  ['Redis', redis, (url, commandTimeout) => redisRecords({ url, commandTimeout })],
+];
+
+describe.each(STORES)('calls beyond maxWaiters on %s survive a stall of the event loop', (_, server, create) => {
+  /** Completes a key, and returns the function that repeats it 300 times and resolves to the distinct outcomes. */
+  async function completed(records: RecordStore): Promise<() => Promise<Set<unknown>>> {
+    const [idempotency, key] = [await start(records), randomUUID()];
+    await idempotency.run(key, () => 'done');
+    const repeat = () => idempotency.run(key, () => 'again').catch(codeOf);
+    return async () => new Set(await Promise.all(Array.from({ length: 300 }, repeat)));
+  }
+
+  it('if the reply arrives during it', async () => {
+    const repeatAll = await completed(create(server.url));
+    await server.pause();
+    cleanUps.push(() => server.resume());
+    const outcomes = repeatAll();
+    // After this phase of the event loop, timers run before I/O.
+    await elapse(10).then(nextTurn);
+    server.resume();
+    block(1_200);
+    expect(await outcomes).toEqual(new Set(['done']));
+  });
+
+  it('if it also delays the request', async () => {
+    const { proxy, url } = await proxied(server);
+    // The proxy stalls with this process, so the store's own timeout has to outlast that.
+    const repeatAll = await completed(create(url, 10_000));
+    proxy.roundTrip = 20;
+    const outcomes = repeatAll();
+    block(1_200);
+    expect(await outcomes).toEqual(new Set(['done']));
+  });
+});
+
+describe.each(STORES)('a stall of %s', (_, server, create) => {
   it('is waited out', async () => {
     const { proxy, url } = await proxied(server);
     const records = create(url);
