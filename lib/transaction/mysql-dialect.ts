@@ -68,10 +68,10 @@ export const mysqlDialect: LockingDialect = {
 
   // Reading the ID of a transaction needs privileges, so this counts the session's BEGIN, COMMIT and ROLLBACK
   // statements. Some pools reset a connection, which restarts the counts. That also clears the UUID, so the result
-  // still changes.
+  // still changes. Assigning it with SET would tie a connection of ProxySQL to one host group.
   async identify(lock: TransactionLock): Promise<string> {
     const [, { id }, counts] = await together([
-      lock.execute(`SET ${SESSION_ID} = COALESCE(${SESSION_ID}, UUID())`),
+      lock.execute(`SELECT COALESCE(${SESSION_ID}, UUID()) INTO ${SESSION_ID}`),
       lock.one(`SELECT CONCAT_WS(':', CONNECTION_ID(), HEX(${SESSION_ID})) AS id`),
       lock.all("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"),
     ]);

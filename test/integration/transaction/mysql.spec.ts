@@ -570,6 +570,13 @@ describe(`onceInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
+  it('assigns no user variable with SET, which ties a connection of ProxySQL to one host group', async () => {
+    const [tx, log] = [await begin(), [] as string[]];
+    await onceInTransaction(asMysql(tx, log), randomUUID(), () => 'paid');
+    await tx.query('COMMIT');
+    expect(log.filter((text) => /^SET @/i.test(text))).toEqual([]);
+  });
+
   it.each([
     ['a rollback without autocommit', 'SET autocommit = 0', (tx: mysql.Connection) => tx.query('ROLLBACK')],
     ['a commit without autocommit', 'SET autocommit = 0', (tx: mysql.Connection) => tx.query('COMMIT')],
