@@ -271,7 +271,7 @@ export class LeaseCollection<T extends Document> {
   async #run<R>(command: (collection: Collection<LeaseDocument>) => Promise<R>): Promise<R> {
     const { collection } = this.#lifecycle.get();
     try {
-      return await command(collection);
+      return await command(collection());
     } catch (error) {
       throw commandError(error, this.settings);
     }

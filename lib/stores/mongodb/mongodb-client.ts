@@ -1,4 +1,4 @@
-import type { Collection, Db, Document, MongoClient } from 'mongodb';
+import type { Collection, Db, Document, MongoClient, WriteConcernSettings } from 'mongodb';
 import { detailOf, isLockError, LockOptionsError } from '../../core/errors/index.js';
 import { findPackage, loadPackage, optionalPackage } from '../../core/load-package.js';
 import { optionError } from '../../core/options/index.js';
@@ -27,6 +27,7 @@ const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
 
 /** The wire version of MongoDB 5.0. Unlike `buildInfo`, `hello` is also allowed by the strict Stable API. */
 const MIN_WIRE_VERSION = 13;
+const WIRE_VERSION_7_0 = 21;
 const INDEX_OPTIONS_CONFLICT = 85;
 
 /** The options that apply unless `url` or `options` has them. */
@@ -56,7 +57,8 @@ const OVERRIDES = {
 /** An open client, and the store's collection. */
 export interface Connection<T extends Document> {
   readonly client: MongoClient;
-  readonly collection: Collection<T>;
+  /** Returns the collection with the write concern that the server needs at present. */
+  readonly collection: () => Collection<T>;
 }
 
 /**
@@ -74,10 +76,21 @@ export async function connect<T extends Document>(
   client.on('serverHeartbeatFailed', ({ failure }) => onRetry(failure));
   const database = client.db(settings.database);
   // These replace the settings of the client, which has read them from the application's connection string.
-  const collection = database.collection<T>(settings.collection, {
-    writeConcern: { w: 'majority', wtimeoutMS: serverTimeoutOf(settings) },
-    readConcern: { level: 'local' },
-    readPreference: 'primary',
+  const collectionWith = (writeConcern: WriteConcernSettings) =>
+    database.collection<T>(settings.collection, {
+      writeConcern,
+      readConcern: { level: 'local' },
+      readPreference: 'primary',
+    });
+  const majority = collectionWith({ w: 'majority', wtimeoutMS: serverTimeoutOf(settings) });
+  let collection = majority;
+  // After 7.0, a standalone server confirms a majority write before it is in the journal, even with `journal: true`.
+  // Older ones wait, and refuse that option if they have no journal, as under mongodb-memory-server.
+  client.on('topologyDescriptionChanged', ({ newDescription }) => {
+    for (const { type, maxWireVersion } of newDescription.servers.values()) {
+      const needsJournal = type === 'Standalone' && maxWireVersion > WIRE_VERSION_7_0;
+      if (type !== 'Unknown') collection = needsJournal ? collectionWith({ w: 1, journal: true }) : majority;
+    }
   });
 
   const prepare = async (): Promise<void> => {
@@ -92,7 +105,7 @@ export async function connect<T extends Document>(
   try {
     await unlessAborted(prepared, signal);
     client.removeAllListeners('serverHeartbeatFailed');
-    return { client, collection };
+    return { client, collection: () => collection };
   } catch (error) {
     const close = () => client.close().catch(() => undefined);
     // Twice, because a client that is still resolving its hosts connects although it was closed.

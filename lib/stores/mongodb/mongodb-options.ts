@@ -37,7 +37,7 @@ export interface MongodbOptions {
    */
   readonly options?: object | undefined;
   /**
-   * The timeout of one command, including its replication to a majority. That can take 2 s after a failover.
+   * The timeout of one command, including the wait for the journal or a majority. That can take 2 s after a failover.
    * @default '5s'
    */
   readonly commandTimeout?: Duration | undefined;

@@ -35,9 +35,9 @@ const DEFAULT_COLLECTION = 'distributed_lock';
  * Creates a store that keeps locks in MongoDB 5.0 or later, standalone or as a replica set. It uses the driver of
  * Mongoose if that is installed, and otherwise the package `mongodb`.
  *
- * A lock is a lease in the key's document. Writes go to the primary with majority write concern, and times are those
- * of the server. Waiters poll, and a free key is reserved for the process that has waited longest. Only exclusive
- * locks are supported.
+ * A lock is a lease in the key's document. Writes go to the primary, and wait for a majority or, on a standalone
+ * server, for the journal. Times are those of the server. Waiters poll, and a free key is reserved for the process that
+ * has waited longest. Only exclusive locks are supported.
  *
  * @example
  * ```ts

@@ -1,9 +1,9 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { MongoClient } from 'mongodb';
 
-/** The least that a lock collection can do, with majority writes: one insert, one delete. It cannot wait or expire. */
+/** The least that a lock collection can do, with journaled writes: one insert, one delete. It cannot wait or expire. */
 export default async function ({ mongodbUrl }) {
-  const client = await new MongoClient(mongodbUrl, { w: 'majority', retryWrites: false }).connect();
+  const client = await new MongoClient(mongodbUrl, { w: 1, journal: true, retryWrites: false }).connect();
   const locks = client.db().collection('bare_lock');
   return {
     async withLock(key, body) {
