@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Header, HttpCode, Next, Query, Redirect, Res, type INestApplication } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Readable, type Writable } from 'node:stream';
-import { defer, Observable } from 'rxjs';
+import { defer, Observable, timer } from 'rxjs';
 import { DistributedLock, LockService, type ContendedCall, type Lock } from '../../lib/index.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
@@ -13,6 +13,10 @@ interface Reply {
   send(body: unknown): unknown;
   /** Node's response, on Fastify. */
   readonly raw?: Writable;
+}
+
+class Status {
+  readonly busy = true;
 }
 
 const SKIP = { onContended: 'skip' } as const;
@@ -103,6 +107,24 @@ class Reports {
   @DistributedLock('report', { onContended: (_, ...args: [Reply]) => pipeCopy(...args) })
   async restPipe(@Res() _reply: Reply): Promise<void> {}
 
+  @Get('source')
+  @DistributedLock('report', {
+    onContended(_, reply: Reply) {
+      const source = Readable.from(['last ', 'copy']);
+      source.pipe(reply.raw ?? (reply as never));
+      return source;
+    },
+  })
+  async source(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('subscription')
+  @DistributedLock('report', { onContended: (_, reply: Reply) => timer(0).subscribe(() => sendLater(reply)) })
+  async subscription(@Res() _reply: Reply): Promise<void> {}
+
+  @Get('instance')
+  @DistributedLock('report', { onContended: () => new Status() })
+  async instance(@Res() _reply: Reply): Promise<void> {}
+
   @Get('chained')
   @DistributedLock('report', { onContended: (_, reply: Reply) => reply.status(409).send('sent') })
   async chained(@Res() _reply: Reply): Promise<void> {}
@@ -152,6 +174,9 @@ describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, o
     ['later', { status: 409, body: 'later' }],
     ['rest', { status: 409, body: 'later' }],
     ['rest-pipe', { status: 200, body: 'last copy' }],
+    ['source', { status: 200, body: 'last copy' }],
+    ['subscription', { status: 409, body: 'later' }],
+    ['instance', { status: 200, body: '{"busy":true}' }],
     ['chained', { status: 409, body: 'sent' }],
     ['observable-later', { status: 409, body: 'later' }],
   ])(

@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
+import { Stream } from 'node:stream';
 import type { ExecutionContext } from '@nestjs/common';
-import { EMPTY, isObservable, Observable, of, takeWhile, type Subscriber } from 'rxjs';
+import { EMPTY, isObservable, Observable, of, Subscription, takeWhile, type Subscriber } from 'rxjs';
 import type { Lock, LockBody } from '../../core/engine/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
@@ -155,7 +156,9 @@ function fallbackOf(
  */
 function respondInPlaceOfHandler({ name, onContended }: LockedMethod, request: CurrentRequest, result: unknown): void {
   if (!hasManualResponse(request.context, name) || request.state !== 'active') return;
-  if (onContended !== undefined && (result === undefined || isObservable(result))) return;
+  // A function that responds often returns one of these in passing, as from json(), pipe() or subscribe().
+  const isStream = result instanceof Stream || result instanceof Subscription || isObservable(result);
+  if (onContended !== undefined && (result === undefined || isStream)) return;
   sendResult(request.context, result);
 }
 
