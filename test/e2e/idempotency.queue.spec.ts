@@ -162,8 +162,8 @@ describe('maxWaiters', () => {
   const outcomesOf = (calls: Promise<unknown>[]) =>
     Promise.all(calls.map((call) => call.catch((error: unknown) => (error as { code: string }).code)));
 
-  /** Rounded down to 10 ms, because a `Deadline` lets the event loop run before it expires. */
-  const elapsedSince = (start: number): number => Math.floor((performance.now() - start) / 10) * 10;
+  /** A surplus call has two deadlines, and in virtual time each `Deadline` expires 3 ms late. */
+  const DEADLINE_DELAY_MS = 6;
 
   it('admits 100 calls behind the first one by default, and refuses the others before the run ends', async () => {
     const { idempotency } = await start();
@@ -196,7 +196,7 @@ describe('maxWaiters', () => {
 
   it.each([
     ['fails', () => Promise.reject(new Error('no connection')), 0],
-    ['is silent', () => elapse(3_000).then(() => Promise.reject(new Error('no reply'))), 1_000],
+    ['is silent', () => elapse(3_000).then(() => Promise.reject(new Error('no reply'))), 1_000 + DEADLINE_DELAY_MS],
   ])('reports an outage to the surplus calls if the store %s', async (_, reply, after) => {
     const { records, acquire } = counted();
     const { idempotency } = await start({ records, maxWaiters: 1 });
@@ -206,7 +206,7 @@ describe('maxWaiters', () => {
     for (let wave = 0; wave < 2; wave += 1) {
       const begun = performance.now();
       expect(await outcomesOf([run(), run()])).toEqual(Array(2).fill('LOCK_UNAVAILABLE'));
-      expect(elapsedSince(begun)).toBe(after);
+      expect(performance.now() - begun).toBe(after);
     }
     expect(acquire).toHaveBeenCalledTimes(1);
     acquire.mockRestore();
@@ -223,7 +223,7 @@ describe('maxWaiters', () => {
     acquire.mockImplementationOnce(() => elapse(3_000).then(() => Promise.reject(new Error('no reply'))));
     const [admitted, begun] = [idempotency.run('k', () => 'ran'), performance.now()];
     expect(await outcomesOf([idempotency.run('k', { wait }, () => 'ran')])).toEqual(['LOCK_UNAVAILABLE']);
-    expect(elapsedSince(begun)).toBe(expected);
+    expect(performance.now() - begun).toBe(expected + DEADLINE_DELAY_MS);
     await admitted;
   });
 

@@ -13,6 +13,7 @@ import { freePort } from '../../tools/servers/ports.js';
 import { ServerProcess } from '../../tools/servers/server-process.js';
 import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../support/clean-ups.js';
+import { reportWireVersion } from '../support/stores/mongodb-backend.js';
 import { NEVER, request, take } from '../support/stores/requests.js';
 import { until } from '../support/time.js';
 
@@ -116,12 +117,7 @@ test('a store writes to a majority through mongos', async () => {
 test('a standalone server before 8.0, which may lack a journal, is not asked for one', async () => {
   const server = await started(MongodbServer.start());
   const proxy = await started(TcpProxy.start(server.port));
-  const field = '\x10maxWireVersion\0';
-  // Changes every reply, and drops none.
-  void proxy.dropNextReply((reply) => {
-    if (reply.includes(field)) reply.writeInt32LE(17, reply.indexOf(field) + field.length);
-    return false;
-  });
+  reportWireVersion(proxy, 17);
   const { acquire } = await monitored(`mongodb://127.0.0.1:${proxy.port}/locks`);
   expect(await acquire()).toEqual({ w: 'majority', wtimeout: expect.any(Number) });
 });

@@ -10,7 +10,7 @@ import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
-import { MongodbBackend } from '../../support/stores/mongodb-backend.js';
+import { MongodbBackend, reportWireVersion } from '../../support/stores/mongodb-backend.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { elapse, until } from '../../support/time.js';
 
@@ -360,12 +360,7 @@ describe.each([
   );
 
   it('refuses a server that reports an older version', async () => {
-    const field = '\x10maxWireVersion\0';
-    // Changes every reply, and drops none.
-    void proxy.dropNextReply((reply) => {
-      if (reply.includes(field)) reply.writeInt32LE(9, reply.indexOf(field) + field.length);
-      return false;
-    });
+    reportWireVersion(proxy, 9);
     cleanUps.push(() => proxy.heal());
     await expect(open()).rejects.toMatchObject(refusal(/is older than MongoDB 5.0/));
   });

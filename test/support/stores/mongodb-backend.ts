@@ -1,6 +1,7 @@
 import type { ConformanceHooks } from '../../../lib/testing/index.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { behindProxy, ProxiedServer } from '../../../tools/servers/proxied-server.js';
+import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { proxyFaults } from './proxy-faults.js';
 
 /** A MongoDB server behind a proxy, which the conformance suite and the fault tests break. */
@@ -29,4 +30,14 @@ export class MongodbBackend extends ProxiedServer<MongodbServer> {
             },
     };
   }
+}
+
+/** Makes the server behind a proxy report another version, until the proxy is healed. */
+export function reportWireVersion(proxy: TcpProxy, version: number): void {
+  const field = '\x10maxWireVersion\0';
+  // Changes every reply, and drops none.
+  void proxy.dropNextReply((reply) => {
+    if (reply.includes(field)) reply.writeInt32LE(version, reply.indexOf(field) + field.length);
+    return false;
+  });
 }
