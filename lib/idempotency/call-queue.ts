@@ -235,7 +235,7 @@ export class CallQueue {
     const isFailing = this.#failure !== undefined;
     if (waiter.isSurplus) {
       const refuse = (): void => this.#reject(waiter, this.#diagnose(waiter));
-      // A stall of the event loop can also delay the request, but uses up only one half of the time.
+      // Two deadlines in a row: if a stall of the event loop delays the request, the store still has the second one.
       const half = Math.min(wait || Infinity, MAX_SURPLUS_WAIT_MS) / 2;
       if (isFailing) refuse();
       else waiter.timer = new Deadline(half, () => (waiter.timer = new Deadline(half, refuse)));

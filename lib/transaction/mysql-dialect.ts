@@ -68,7 +68,7 @@ export const mysqlDialect: LockingDialect = {
 
   // Reading the ID of a transaction needs privileges, so this counts the session's BEGIN, COMMIT and ROLLBACK
   // statements. Some pools reset a connection, which restarts the counts. That also clears the UUID, so the result
-  // still changes. Assigning it with SET would tie a connection of ProxySQL to one host group.
+  // still changes. SET instead of SELECT … INTO would tie a connection of ProxySQL to one host group.
   async identify(lock: TransactionLock): Promise<string> {
     const [, { id }, counts] = await together([
       lock.execute(`SELECT COALESCE(${SESSION_ID}, UUID()) INTO ${SESSION_ID}`),

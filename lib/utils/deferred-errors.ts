@@ -88,7 +88,7 @@ class DeferredErrors {
   }
 
   readonly #onError = (...args: unknown[]): void => {
-    // No earlier, because it makes Node call the emitter's own emit(), with an event that Socket.IO refuses.
+    // Only after an error: Node emits 'newListener' through the emitter's own emit(), which throws on Socket.IO.
     if (this.#events.length === 0) base.on.call(this.emitter, 'newListener', this.#onNewListener);
     this.#events.push({ args, notified: new Set(this.#listeners) });
   };
@@ -108,6 +108,7 @@ class DeferredErrors {
   }
 
   #endWait(): void {
+    // If the caller has frozen the emitter, removeListener() would throw.
     if ((this.#waits -= 1) > 0 || Object.isFrozen(this.emitter)) return;
     deferred.delete(this.emitter);
     base.removeListener.call(this.emitter, 'error', this.#onError);

@@ -156,7 +156,7 @@ function fallbackOf(
  */
 function respondInPlaceOfHandler({ name, onContended }: LockedMethod, request: CurrentRequest, result: unknown): void {
   if (!hasManualResponse(request.context, name) || request.state !== 'active') return;
-  // A function that responds often returns one of these in passing, as from json(), pipe() or subscribe().
+  // An arrow function that responds by itself returns the result of json(), pipe() or subscribe().
   const isStream = result instanceof Stream || result instanceof Subscription || isObservable(result);
   if (onContended !== undefined && (result === undefined || isStream)) return;
   sendResult(request.context, result);

@@ -89,6 +89,7 @@ export async function connect<T extends Document>(
   client.on('topologyDescriptionChanged', ({ newDescription }) => {
     for (const { type, maxWireVersion } of newDescription.servers.values()) {
       const needsJournal = type === 'Standalone' && maxWireVersion > WIRE_VERSION_7_0;
+      // While the server is down, commands wait for it, and keep the last write concern.
       if (type !== 'Unknown') collection = needsJournal ? collectionWith({ w: 1, journal: true }) : majority;
     }
   });
