@@ -13,6 +13,9 @@ const cleanUps = useCleanUps();
 const server = await MongodbServer.start();
 afterAll(() => server.stop());
 
+/** Warnings of `cron` 4 about a late timer, and of Nest 10 if it is preempted for 10 ms while it hashes a module. */
+const BUSY_MACHINE = /^\[Cron\] Missed|\[ModuleTokenFactory\].*ms to serialize/;
+
 test.each([
   [10, '@nestjs/mongoose@10.0.7', 'mongoose@7.8.17'],
   [11, '@nestjs/mongoose@11.0.4', 'mongoose@8.24.12'],
@@ -33,8 +36,7 @@ test.each([
     const printed = (start: string) =>
       lines().flatMap((line) => (line.startsWith(start) ? line.slice(start.length) : []));
     await until(() => printed('claimed ').length >= 3 || instances.some(({ isClosed }) => isClosed), 60_000);
-    // On a busy machine, `cron` 4 warns of a timer that is late.
-    expect(lines().filter((line) => !/^(http|ran|claimed|\[Cron\] Missed)/.test(line))).toEqual([]);
+    expect(lines().filter((line) => !/^(http|ran|claimed)/.test(line) && !BUSY_MACHINE.test(line))).toEqual([]);
 
     const deliver = async (address: string): Promise<string> => {
       const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"id":"7"}' };
