@@ -9,8 +9,9 @@ import { createInstrumenter } from 'istanbul-lib-instrument';
 import { runInNewContext } from 'node:vm';
 import { Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, lockKey, LockKey, LockService } from '../../lib/index.js';
-import { fakeLockService, withTestLocks } from '../../lib/testing/index.js';
+import { fakeLockService, testLocks, withTestLocks } from '../../lib/testing/index.js';
 import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
+import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -29,13 +30,19 @@ async function start<T>(provider: Type<T>) {
   return { instance: app.get(provider), locks: app.get(LockService), [Symbol.asyncDispose]: () => app.close() };
 }
 
+interface Orders {
+  pay(...args: unknown[]): Promise<unknown>;
+}
+
 /** Decorates `pay()` of a class as esbuild emits it, without any type metadata. */
-function decorateCompiled(source: string, decorator: unknown, options: { minify?: boolean } = {}): void {
+function decorateCompiled(source: string, decorator: unknown, options: { minify?: boolean } = {}): Type<Orders> {
   const { code } = transformSync(`(() => { ${source}; result.Orders = Orders })()`, options);
   const result: { Orders?: Type } = {};
   new Function('result', code)(result);
   const prototype = result.Orders!.prototype as object;
-  (decorator as MethodDecorator)(prototype, 'pay', Object.getOwnPropertyDescriptor(prototype, 'pay')!);
+  const descriptor = Object.getOwnPropertyDescriptor(prototype, 'pay')!;
+  Object.defineProperty(prototype, 'pay', (decorator as MethodDecorator)(prototype, 'pay', descriptor) ?? descriptor);
+  return result.Orders!;
 }
 
 const Wrapped: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
@@ -113,8 +120,46 @@ it('reads the parameters of a method that uses import.meta', () => {
 it('names the fix when esbuild has renamed a parameter without minifying', () => {
   const source = 'const order = 1; class Orders { async pay(order) { return order } }; result.order = order';
   expect(() => decorateCompiled(source, DistributedLock('order:<order.id>'))).toThrow(
-    /available: <order2>\. A bundler.*<0>.*@LockKey\('order'\)/,
+    /available: <order2>\. A bundler.*<0\.id>.*@LockKey\('order'\)/,
   );
+});
+
+describe('a minified method', () => {
+  /** Returns the error for a placeholder, and the key of a call if the first position in that error replaces it. */
+  async function followAdvice(parameters: string, placeholder: string, args: unknown[]) {
+    const source = `class Orders { async pay(${parameters}) {} }`;
+    const decorate = (key: string) => decorateCompiled(source, DistributedLock(`account:${key}`), { minify: true });
+    const { message } = await failureOf(Promise.resolve(placeholder).then(decorate));
+    const Orders = decorate(/<\d.*?>/.exec(message)![0]);
+    const locks = testLocks();
+    await withTestLocks(new Orders(), fakeLockService(locks.options)).pay(...args);
+    return { message, key: locks.taken[0]!.key };
+  }
+
+  it.each([
+    ['{ accountId }', '<accountId>', [{ accountId: 7 }]],
+    ['{ amount, accountId } = {}', '<accountId>', [{ amount: 1, accountId: 7 }]],
+    ['user, { accountId }', '<accountId>', [{ accountId: 1 }, { accountId: 7 }]],
+    ['{ body: { accountId } }', '<accountId>', [{ body: { accountId: 7 } }]],
+    ['{ account }', '<account.id>', [{ account: { id: 7 } }]],
+    ['[{ accountId }]', '<accountId>', [[{ accountId: 7 }]]],
+    ['{ accountId = Date.now() }', '<accountId>', [{ accountId: 7 }]],
+  ])('with (%s) is advised the position of %s, and not @LockKey()', async (parameters, placeholder, args) => {
+    const { message, key } = await followAdvice(parameters, placeholder, args);
+    expect(key).toBe('account:7');
+    expect(message).not.toContain('@LockKey');
+  });
+
+  it('is advised the path behind a position, and no one-letter name', async () => {
+    const { message, key } = await followAdvice('dto', '<dto.accountId>', [{ accountId: 7 }]);
+    expect(key).toBe('account:7');
+    expect(message).not.toMatch(/<[a-z]>/);
+  });
+
+  it('is advised the properties that it destructures, if it has renamed one', async () => {
+    const { message } = await followAdvice('amount, { accountId: id }', '<id>', [1, { accountId: 7 }]);
+    expect(message).toContain('<1.accountId> if the parameter is destructured');
+  });
 });
 
 it.each([

@@ -1,7 +1,14 @@
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { checkKeys, refuseEmptySegment, valueEncoder } from './lock-key.js';
-import { declaredParameters, parametersOf, property, type Parameters, type ReadArgument } from './parameters.js';
+import {
+  declaredParameters,
+  destructuredPaths,
+  parametersOf,
+  property,
+  type Parameters,
+  type ReadArgument,
+} from './parameters.js';
 import { parseTemplate, type Placeholder } from './template.js';
 
 type AnyFunction = (...args: never[]) => unknown;
@@ -157,12 +164,13 @@ function refuseMissingRequest({ text }: Placeholder, { callSite }: MethodInfo): 
 
 function requireReadable(
   read: ReadArgument | 'computed' | undefined,
-  { text, root }: Placeholder,
+  placeholder: Placeholder,
   { method, callSite }: MethodInfo,
   parameters: Parameters,
 ): ReadArgument {
+  const { text, root } = placeholder;
   if (typeof read === 'function' && !isOneLetter(root)) return read;
-  const fixes = `Use a position (<0>), mark the parameter with @LockKey('${root}'), or pass a function as the key: (…args) => string.`;
+  const fixes = `${alternativesTo(placeholder, method)}, or pass a function as the key: (…args) => string.`;
   if (read === 'computed') {
     throw new LockKeyError(
       `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
@@ -174,12 +182,25 @@ function requireReadable(
         `Give the parameter a longer name. ${fixes}`,
     );
   }
-  const names = [...parameters.keys()].map((name) => `<${name}>`).join(', ');
+  const usable = [...parameters.keys()].filter((name) => !isOneLetter(name));
+  const names = usable.map((name) => `<${name}>`).join(', ');
   throw new LockKeyError(
     `${callSite}: the method has no parameter "${root}" for <${text}>` +
       (names === '' ? `, and no parameter name could be read (it takes ${method.length})` : `; available: ${names}`) +
       `. A bundler, an old compile target or another decorator may have changed or removed the names. ${fixes}`,
   );
+}
+
+/** Returns the advice for a placeholder whose name cannot be read. */
+function alternativesTo({ root, path }: Placeholder, method: AnyFunction): string {
+  const written = (starts: readonly string[]) => starts.map((start) => `<${[start, ...path].join('.')}>`).join(' or ');
+  const destructured = destructuredPaths(method);
+  const matching = destructured.filter((each) => each.endsWith(`.${root}`));
+  // A position alone, or @LockKey(), would select the whole object, which every call would refuse as a key.
+  if (matching.length > 0) return `Use the position and path of the destructured property, ${written(matching)}`;
+  // A wrapper or an old compile target hides the destructuring too.
+  const possible = destructured.length > 0 ? destructured : [`0.${root}`];
+  return `Use a position (${written(['0'])}, or ${written(possible)} if the parameter is destructured), mark the parameter with @LockKey('${root}')`;
 }
 
 /**

@@ -41,6 +41,32 @@ export function declaredParameters(method: AnyFunction): { readonly names: strin
 }
 
 /**
+ * Returns the position and path of each value that the parameters destructure: `1.body.id` for `(a, { body: { id } })`.
+ * A minifier does not change them.
+ */
+export function destructuredPaths(method: AnyFunction): string[] {
+  const { params = [] } = parseFunction(method) ?? {};
+  return params.flatMap((pattern, index) => pathsIn(pattern, String(index))).filter((path) => path.includes('.'));
+}
+
+function pathsIn(node: Pattern | null, path: string): string[] {
+  switch (node?.type) {
+    case 'Identifier':
+      return [path];
+    case 'AssignmentPattern':
+      return pathsIn(node.left, path);
+    case 'ArrayPattern':
+      return node.elements.flatMap((element, position) => pathsIn(element, `${path}.${position}`));
+    case 'ObjectPattern':
+      return node.properties.flatMap((entry) =>
+        entry.type === 'RestElement' || entry.computed ? [] : pathsIn(entry.value, `${path}.${nameOf(entry.key)}`),
+      );
+    default:
+      return [];
+  }
+}
+
+/**
  * Returns the variables that the body of a function mentions, including its own `this` and `arguments`. Comments,
  * strings and the names of properties do not count. The result is empty if the source cannot be parsed.
  */

@@ -5,7 +5,8 @@ const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
 
 /**
  * Names a parameter for use in a key template: `pay(@LockKey('orderId') orderId: string)` provides `<orderId>`. Use it
- * when a minifier, an old compile target or another decorator removes the parameter names.
+ * when a minifier, an old compile target or another decorator removes the parameter names. It names the whole argument,
+ * even if that is destructured.
  *
  * @throws LockOptionsError if `name` is not an identifier, is used twice in one method, or is on a constructor
  *   parameter

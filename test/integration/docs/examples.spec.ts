@@ -38,9 +38,9 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
-  'docs/guides/testing.md': 'test/e2e/testing.spec.ts',
+  'docs/guides/testing.md': 'test/e2e/testing.spec.ts and test/package/scaffold.redis.spec.ts',
   'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
-  'docs/guides/sql-libraries.md': 'test/package/sql-libraries.postgres.mysql.spec.ts and test/integration/libraries',
+  'docs/guides/sql-libraries.md': 'test/package, test/integration/libraries and postgres.adapter.spec.ts here',
   'docs/stores/mongodb.md': 'test/integration/docs/mongodb.spec.ts',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
@@ -184,9 +184,9 @@ async function callMethods(
   const object = withTestLocks(Object.assign(new Made(), self), locks as LockService);
   const methods = code.matchAll(/^(?:async )?(\w+)\((.*)\).* \{/gm);
   for (const [, name, parameters] of methods) {
-    const values = [...parameters!.replaceAll(/@\w+\(.*?\) (?=\w+\??:)/g, '').matchAll(/(\w+)\??: /g)].map(
-      ([, parameter]) => ARGUMENTS[parameter!],
-    );
+    // A destructured parameter gets the order.
+    const plain = parameters!.replaceAll(/@\w+\(.*?\) (?=\w+\??:)/g, '').replace(/^\{.*?\}: \{.*?\}/, 'order: ');
+    const values = [...plain.matchAll(/(\w+)\??: /g)].map(([, parameter]) => ARGUMENTS[parameter!]);
     expect(values).not.toContain(undefined);
     await (object as Record<string, (...args: unknown[]) => unknown>)[name!]!(...values);
   }

@@ -385,7 +385,7 @@ describe('parameter names', () => {
   it('are not guessed where another decorator has wrapped the method', () => {
     const wrapped = ((...args: never[]) => args) as AnyFunction;
     expect(() => keyOf('order:<data.id>', wrapped, [{ id: 1 }])).toThrow(
-      /no parameter "data".*available: <args>.*position \(<0>\)/,
+      /no parameter "data".*available: <args>.*position \(<0\.id>, or <0\.data\.id> if the parameter is destructured\)/,
     );
   });
 
@@ -421,7 +421,9 @@ describe('parameter names', () => {
     expect(() => keyOf(`k:<${name}>`, minified, args)).toThrow(
       expect.objectContaining({
         code: 'LOCK_KEY',
-        message: expect.stringMatching(/one-letter.*minifier.*longer name.*position \(<0>\).*@LockKey/),
+        message: expect.stringMatching(
+          /one-letter.*minifier.*longer name.*position \(<0>, or <0\.customer> if.*@LockKey/,
+        ),
       }),
     );
     expect(keyOf(`k:<${name}>`, minified, args, { named: [[name, 1]] })).toBe('k:1');
