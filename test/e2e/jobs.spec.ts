@@ -21,6 +21,7 @@ import {
 } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks } from '../../lib/testing/index.js';
+import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -862,7 +863,7 @@ describe('the keys of jobs', () => {
     class One extends Base {}
     @Injectable()
     class Two extends Base {}
-    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*its own key[^.]*\.$/);
+    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*<this\.region>'\.$/);
     expect(await start(One)).toHaveProperty('get');
 
     const [mail, billing] = [0, 0].map(() => {
@@ -873,7 +874,9 @@ describe('the keys of jobs', () => {
       }
       return Tasks;
     });
-    expect(await start(mail!, billing!)).toMatch(/Tasks\.run and Tasks\.run both use the key "Tasks\.run"/);
+    expect(await start(mail!, billing!)).toMatch(
+      /Tasks\.run and Tasks\.run both use the key "Tasks\.run".*its own key/,
+    );
 
     @Injectable()
     class Left {
@@ -892,6 +895,35 @@ describe('the keys of jobs', () => {
     }
     expect(await start(Left, Right)).toHaveProperty('get');
     expect(await start(Left, Rival)).toMatch(/both use the key "shared".*its own key.*common lock.*@DistributedLock/);
+  });
+
+  it('subclasses that inherit a job are advised a key with a property, which runs each of them once', async () => {
+    const subclasses = (key: string) => {
+      abstract class Sync {
+        abstract readonly region: string;
+
+        @Cron(EVERY_MINUTE)
+        @OnOneInstance(key)
+        async run(): Promise<void> {
+          runs.push(this.region);
+        }
+      }
+      @Injectable()
+      class Europe extends Sync {
+        readonly region = 'eu';
+      }
+      @Injectable()
+      class America extends Sync {
+        readonly region = 'us';
+      }
+      return [Europe, America];
+    };
+    const { message } = await failureOf(instance('refused', subclasses('sync')));
+    const [, advised] = /as in '(.*?)'/.exec(message) ?? [];
+    expect(advised).toBe('sync:<this.region>');
+    for (const name of ['a', 'b']) await instance(name, subclasses(advised!));
+    await elapse(MINUTE);
+    expect(runs.sort()).toEqual(['eu', 'us']);
   });
 
   it('a job whose lock has another key than its claim is referred to a common lock', () => {

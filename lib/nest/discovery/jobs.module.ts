@@ -138,9 +138,12 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       if (rival === undefined) continue;
       // With separate keys alone, jobs that were meant to exclude each other would overlap.
       const exclusion = other !== undefined && haveGivenKeys(one, other) ? ` ${COMMON_LOCK_ADVICE}.` : '';
+      const fix =
+        other?.job === one.job
+          ? "They inherit one decorator, so add a property that distinguishes the classes to its key, as in 'sync:<this.region>'"
+          : "Give each its own key, as in @OnOneInstance('nightly-export')";
       throw new LockOptionsError(
-        `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ` +
-          `Give each its own key, as in @OnOneInstance('nightly-export').${exclusion}`,
+        `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ${fix}.${exclusion}`,
       );
     }
   }
