@@ -41,6 +41,8 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
   readonly name: string;
   /** The servers' addresses, for logs. It never contains credentials. */
   readonly address: string;
+  /** The warnings of `open()` about a server on which locks can be lost. */
+  readonly warnings?: readonly string[];
   /** Set by the store. Called when wake-ups stop working after `open()`, and when they work again. */
   onWarning?: ((warning: string) => void) | undefined;
 

@@ -93,6 +93,10 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     });
   }
 
+  get warnings(): readonly string[] {
+    return this.dialect.warnings ?? [];
+  }
+
   open(onRetry?: (cause: unknown) => void): Promise<void> {
     return this.#lifecycle.open(onRetry);
   }

@@ -1,8 +1,10 @@
 import { createServer } from 'node:net';
 import { describe, expect, it } from '@jest/globals';
 import { Etcd3 } from 'etcd3';
+import { createLockService } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { failureOf } from '../../support/failure.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
@@ -132,14 +134,37 @@ describe('open()', () => {
     }
   });
 
-  it.each(['3.2.21', '3.3.15'])('refuses etcd %s', async (version) => {
+  function clientOf(version: string): Etcd3 {
     const client = new Etcd3({ hosts: backend.directUrl });
     ends.push(() => client.close());
-    Object.defineProperty(client, 'maintenance', { value: { status: async () => ({ version }) } });
-    await expect(open({ client })).rejects.toMatchObject({
+    return Object.defineProperty(client, 'maintenance', { value: { status: async () => ({ version }) } });
+  }
+
+  it.each(['3.2.21', '3.3.15'])('refuses etcd %s', async (version) => {
+    await expect(open({ client: clientOf(version) })).rejects.toMatchObject({
       retryable: false,
       message: expect.stringContaining(`has version ${version}, but locks need 3.4 or later`),
     });
+  });
+
+  async function logOfStart(version: string): Promise<unknown[]> {
+    const lines: unknown[] = [];
+    const logger = { ...silent, warn: (line: unknown) => void lines.push(line) };
+    const locks = await createLockService({ store: etcdStore({ client: clientOf(version), prefix }), logger });
+    await locks.close();
+    return lines;
+  }
+
+  it.each(['3.4.0', '3.4.4', '3.4.23', '3.4.30', '3.5.0-rc.1', '3.5.2', '3.5.12'])(
+    'warns that etcd %s can revoke live leases',
+    async (version) => {
+      const warning = new RegExp(`has version ${version}.*two holders.*3\\.5\\.13.*3\\.4\\.31`);
+      expect(await logOfStart(version)).toEqual([expect.stringMatching(warning)]);
+    },
+  );
+
+  it.each(['3.4.31', '3.5.13', '3.5.100', '3.6.0', '3.10.0', '4.0.0'])('does not warn of etcd %s', async (version) => {
+    expect(await logOfStart(version)).toEqual([]);
   });
 
   it('reports a server that is not etcd, and one that does not reply', async () => {

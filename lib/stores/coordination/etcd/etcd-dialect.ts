@@ -25,6 +25,8 @@ import { EtcdWatches } from './etcd-watches.js';
 const MAX_ATTEMPTS = 20;
 const PAGE_SIZE = 1_000;
 const PROBE_TTL_SECONDS = 5;
+/** By minor version, the first patch in which a former leader does not revoke leases. Later minor versions have it. */
+const LEASE_FIX_PATCHES: Partial<Record<string, number>> = { '3.4': 31, '3.5': 13 };
 
 /**
  * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
@@ -42,6 +44,7 @@ export type EtcdClause = readonly [name: string, column: 'Create', comparator: '
 export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   readonly name = 'etcd';
   readonly address: string;
+  warnings: readonly string[] = [];
   onWarning: ((warning: string) => void) | undefined;
   readonly #names: EtcdNames;
   readonly #endpoints: EtcdEndpoints;
@@ -82,7 +85,7 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     const { client, connectTimeout } = this.settings;
     if (!client) this.#newClient = await ownClients(this.settings);
     try {
-      await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
+      this.warnings = await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
     } catch (error) {
       if (signal.aborted) this.#requests.closed = signal.reason as LockStoreError;
       this.#endpoints.close();
@@ -219,13 +222,14 @@ class EtcdHolders {
 /**
  * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.
  * @param timeout the total timeout, in ms
+ * @returns the warnings about the server
  */
 async function probe(
   requests: EtcdRequests,
   names: EtcdNames,
   timeout: number,
   onRetry: (cause: unknown) => void,
-): Promise<void> {
+): Promise<string[]> {
   const until = performance.now() + timeout;
   const left = (): number => Math.max(1, until - performance.now());
   const lease = newLeaseId();
@@ -233,7 +237,7 @@ async function probe(
   try {
     const name = names.session(lease);
     await requests.txn({ success: [put(name, '', lease), get(name)] }, left());
-    await checkVersion(requests, left());
+    return await checkVersion(requests, left());
   } finally {
     // If this fails, the lease expires.
     await requests.revokeLease(lease, left()).catch(() => undefined);
@@ -241,21 +245,27 @@ async function probe(
 }
 
 /**
- * etcd 3.2 ignores the range of a comparison, and would grant a held key again. etcd 3.3 cannot report the progress of
- * a watch.
+ * Refuses etcd 3.2, which ignores the range of a comparison and would grant a held key again, and 3.3, which cannot
+ * report the progress of a watch. Returns a warning for a version that can revoke live leases.
+ * @see https://github.com/etcd-io/etcd/issues/15247
  */
-async function checkVersion(requests: EtcdRequests, timeout: number): Promise<void> {
+async function checkVersion(requests: EtcdRequests, timeout: number): Promise<string[]> {
   let version: string;
   try {
     ({ version } = (await requests.request((rpc, options) => rpc.status(options), timeout)).reply);
   } catch (error) {
     // Only newer versions restrict the status to administrators.
     if ((error as LockStoreError).retryable) throw error;
-    return;
+    return [];
   }
-  if (!/^3\.[0-3]\./.test(version)) return;
-  throw new LockStoreError(
-    `etcd at ${requests.endpoints.address} has version ${version}, but locks need 3.4 or later. Upgrade etcd`,
-    { retryable: false },
-  );
+  const found = `etcd at ${requests.endpoints.address} has version ${version}`;
+  if (/^3\.[0-3]\./.test(version))
+    throw new LockStoreError(`${found}, but locks need 3.4 or later. Upgrade etcd`, { retryable: false });
+  const [, minor = '', patch] = /^(\d+\.\d+)\.(\d+)/.exec(version) ?? [];
+  const fixedPatch = LEASE_FIX_PATCHES[minor];
+  if (fixedPatch === undefined || Number(patch) >= fixedPatch) return [];
+  return [
+    `${found}, in which a leader that resumes after a pause can revoke all leases, so that a key briefly has two holders. ` +
+      'Upgrade every member to 3.5.13 or later, or to 3.4.31 or a later 3.4 release.',
+  ];
 }
