@@ -32,7 +32,7 @@ export interface Executor {
 export interface TransactionExecutor extends Executor, Transaction {}
 
 const ADAPTER = "an adapter { dialect: 'postgres' | 'mysql' | 'sqlite', query, execute }";
-const ACCEPTED = `an object of pg, mysql2, better-sqlite3, node:sqlite, TypeORM, Prisma, Drizzle, Knex, Kysely, MikroORM or Sequelize, or ${ADAPTER}`;
+const ACCEPTED = `an object of pg, mysql2, better-sqlite3, node:sqlite, TypeORM, Prisma 7, Drizzle, Knex, Kysely, MikroORM or Sequelize, or ${ADAPTER}`;
 
 /**
  * Returns the executor of the argument `db`. Its rows are parsed as the application has configured.

@@ -15,7 +15,8 @@ export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 /**
  * Connects `lockInTransaction()`, `onceInTransaction()` and `fencedRow()` to a library that is not supported directly.
  * Both methods must use the primary server, and let the driver's errors pass. Placeholders are `$1`, `$2`, … on
- * PostgreSQL, and `?` otherwise. Create one adapter for each transaction.
+ * PostgreSQL, and `?` otherwise. A string among the values must reach the server unchanged, even for a JSON column.
+ * Create one adapter for each transaction.
  *
  * Statements must run in the order of the calls of both methods, even if an earlier one is still in flight or fails.
  * On MySQL, several that depend on each other are sent without waiting for a reply.
@@ -35,7 +36,7 @@ export interface SqlAdapter {
 type Having<Method extends string> = Method extends unknown ? Record<Method, (...args: never[]) => unknown> : never;
 
 /**
- * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma, Drizzle, Knex,
+ * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma 7, Drizzle, Knex,
  * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}.
  */
 export type SqlClient =
@@ -105,12 +106,25 @@ export interface Client {
 const TESTED_VERSIONS = { Prisma: '7', Drizzle: '0.45', Knex: '3', Sequelize: '6' };
 
 // Drivers come last, because ORMs have methods of the same names.
-const LIBRARIES = [typeorm, prisma, drizzle, knex, kysely, mikroOrm, sequelize, adapter, mysql2, pg, sqlite];
+const LIBRARIES = [
+  typeorm,
+  prisma,
+  refusePrisma8,
+  drizzle,
+  knex,
+  kysely,
+  mikroOrm,
+  sequelize,
+  adapter,
+  mysql2,
+  pg,
+  sqlite,
+];
 
 /**
  * Returns `undefined` for a value that belongs to no supported library.
  *
- * @throws LockOptionsError if it lacks a private member that the package needs
+ * @throws LockOptionsError if it belongs to Prisma 8, or lacks a private member that the package needs
  */
 export function recognize(value: unknown): Client | undefined {
   for (const library of LIBRARIES) {
@@ -384,6 +398,16 @@ function prisma(db: unknown): Client | undefined {
           : instead,
       ),
   };
+}
+
+/** Its client has `query()` and `connect()`, and would otherwise be taken for a pool of pg. */
+function refusePrisma8(db: unknown): undefined {
+  if (!hasMethod(db, 'toSql') || !hasMethod((db as { raw?: unknown }).raw, 'sql')) return undefined;
+  throw new LockOptionsError(
+    'A client or transaction of Prisma 8 cannot be passed directly. Give a store the URL of the database, ' +
+      'lockInTransaction() and onceInTransaction() an adapter, and fencedRow() a pool of the driver. ' +
+      'See "Prisma" in docs/guides/sql-libraries.md of nestjs-distributed-lock.',
+  );
 }
 
 // Drizzle

@@ -47,7 +47,10 @@ const sections = readFileSync(PAGE, 'utf8')
   .split(/^## /m)
   .map((text) => ({
     library: text.split('\n')[0]!,
-    code: blocksOf({ file: PAGE, text }).flatMap(({ language, code }) => (language === 'ts' ? [code] : [])),
+    code: blocksOf({ file: PAGE, text })
+      // prisma8.postgres.spec.ts runs the adapter in the section for Prisma.
+      .filter(({ language, code }) => language === 'ts' && !code.includes('SqlAdapter'))
+      .map(({ code }) => code),
   }))
   .filter(({ code }) => code[0]?.includes('class AppModule'))
   .map(({ library, code }) => ({ library, module: code[0]!, transaction: code[1]! }));

@@ -81,6 +81,19 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
       const balanceOf = async (id: string) =>
         Number((await run(`SELECT balance FROM ${table('account')} WHERE id = '${id}'`))[0]!['balance']);
 
+      if (dialect === 'postgres') {
+        it('stores a string as the JSON, array or local time that it spells', async () => {
+          const name = `typed_${randomUUID().slice(0, 8)}`;
+          await run(`CREATE TABLE ${table(name)} (id int, data jsonb, tags text[], due timestamp, fence bigint)`);
+          await run(`INSERT INTO ${table(name)} (id) VALUES (1)`);
+          const row = fencedRow(library.db, NEW, { table: name, where: { id: 1 } });
+          await row.read([]);
+          await row.update({ data: '{"paid": true}', tags: '{a,b}', due: '2026-03-01 12:00:00' });
+          const stored = await run(`SELECT concat_ws(' ', data, tags[2], due) AS value FROM ${table(name)}`);
+          expect(stored[0]!['value']).toBe('{"paid": true} b 2026-03-01 12:00:00');
+        });
+      }
+
       it('accepts the latest holder only', async () => {
         const id = await newAccount();
         const [stale, latest] = [account(library.db, OLD, id), account(library.db, NEW, id)];

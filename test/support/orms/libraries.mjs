@@ -112,11 +112,12 @@ function postgresJs(address) {
 
 async function adapterOnPostgresJs(address) {
   const client = postgresJs(address);
-  const adapter = (sql) => ({
-    dialect: 'postgres',
-    query: (text, values) => sql.unsafe(text, values),
-    execute: async (text, values) => (await sql.unsafe(text, values)).count,
-  });
+  // As in docs/guides/sql-libraries.md.
+  const adapter = (sql) => {
+    const unchanged = (value) => (typeof value === 'string' ? sql.typed(value, 705) : value);
+    const query = (text, values) => sql.unsafe(text, values.map(unchanged));
+    return { dialect: 'postgres', query, execute: async (text, values) => (await query(text, values)).count };
+  };
   return {
     db: adapter(client),
     storeOptions: { connection: urlOf('postgres', address), schema: address.schema },
