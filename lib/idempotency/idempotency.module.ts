@@ -42,6 +42,12 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   }))
   .build();
 
+/**
+ * The injection token of the module's options, for tests that replace them:
+ * `.overrideProvider(IDEMPOTENCY_MODULE_OPTIONS).useValue(testIdempotency())`.
+ */
+export const IDEMPOTENCY_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
+
 @Injectable()
 class IdempotencyStartup implements OnModuleInit, StartupParticipant {
   constructor(
@@ -68,7 +74,7 @@ function configuredProviders(): Provider[] {
     provideRef(IdempotencyRuntimeRef),
     {
       provide: IdempotencyRuntime,
-      inject: [definition.MODULE_OPTIONS_TOKEN, IdempotencyRuntimeRef, Shutdown],
+      inject: [IDEMPOTENCY_MODULE_OPTIONS, IdempotencyRuntimeRef, Shutdown],
       useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
         ref.start(() => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
@@ -82,7 +88,7 @@ function configuredProviders(): Provider[] {
     { provide: CONFIGURED_SERVICE, useClass: IdempotencyService },
     // Replaces the provider of the module without options.
     { provide: IdempotencyService, useExisting: CONFIGURED_SERVICE },
-    requireSingletonOptions('IdempotencyModule', definition.MODULE_OPTIONS_TOKEN),
+    requireSingletonOptions('IdempotencyModule', IDEMPOTENCY_MODULE_OPTIONS),
     IdempotencyStartup,
   ];
 }

@@ -7,7 +7,7 @@ export {
 export type { ResultCodec } from '../core/result-codec.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
 export { IdempotentReplay } from './route-handler.js';
-export { IdempotencyModule } from './idempotency.module.js';
+export { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,
   IdempotencyModuleOptions,

@@ -1,11 +1,19 @@
 // The examples of docs/guides/testing.md are here word for word, and run: the last test compares them.
+// test/package/scaffold.redis.spec.ts runs the other tests with Vitest too, in a project of `nest new`.
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LOCK_MODULE_OPTIONS, LockModule, LockService } from 'nestjs-distributed-lock';
-import { redisStore } from 'nestjs-distributed-lock/redis';
-import { fakeLockService, manualClock, testLocks, withTestLocks } from 'nestjs-distributed-lock/testing';
+import { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
+import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
+import {
+  fakeLockService,
+  manualClock,
+  testIdempotency,
+  testLocks,
+  withTestLocks,
+} from 'nestjs-distributed-lock/testing';
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import request from 'supertest';
@@ -41,10 +49,19 @@ class OrderController {
   pay(@Param('id') id: string): Promise<void> {
     return this.orders.pay(id);
   }
+
+  @Post(':id/ship')
+  @Idempotent('ship:<id>')
+  async ship(@Param('id') id: string): Promise<string> {
+    return `${id} at ${performance.now()}`;
+  }
 }
 
 @Module({
-  imports: [LockModule.forRoot({ store: redisStore({ url: 'redis://redis.internal:6379' }) })],
+  imports: [
+    LockModule.forRoot({ store: redisStore({ url: 'redis://redis.internal:6379' }) }),
+    IdempotencyModule.forRoot({ records: redisRecords({ url: 'redis://redis.internal:6379' }) }),
+  ],
   controllers: [OrderController],
   providers: [OrderService, Shop],
 })
@@ -173,9 +190,13 @@ it('an e2e test starts without the server of the application', async () => {
   const moduleFixture = await Test.createTestingModule({ imports: [AppModule] })
     .overrideProvider(LOCK_MODULE_OPTIONS)
     .useValue(testLocks().options)
+    .overrideProvider(IDEMPOTENCY_MODULE_OPTIONS) // if the application has IdempotencyModule
+    .useValue(testIdempotency())
     .compile();
   const app = await moduleFixture.createNestApplication({ logger: silent }).init();
   await request(app.getHttpServer()).post('/orders/7/pay').expect(201);
+  const { text } = await request(app.getHttpServer()).post('/orders/7/ship').expect(201);
+  await request(app.getHttpServer()).post('/orders/7/ship').expect(201, text);
   await app.close();
 });
 
@@ -188,6 +209,8 @@ describe('an e2e test', () => {
     const module = await Test.createTestingModule({ imports: [AppModule] })
       .overrideProvider(LOCK_MODULE_OPTIONS)
       .useValue(locks.options)
+      .overrideProvider(IDEMPOTENCY_MODULE_OPTIONS)
+      .useValue(testIdempotency())
       .setLogger(silent)
       .compile();
     app = module.createNestApplication();

@@ -116,7 +116,7 @@ test.each([
   const runSpec = () => run(process.execPath, [sandbox.path('node_modules', args[0]!), ...args.slice(1)], folder);
   mkdirSync(folder);
   writeFileSync(`${folder}/vitest.config.mjs`, 'export default { test: { globals: true } };');
-  write('account.spec.js', block('jest.mock(').replaceAll('jest.', `${runner}.`));
+  write('account.spec.js', block('vi.mock(').replaceAll('vi.', `${runner}.`));
 
   const service = block('manager: EntityManager');
   write('account.service.js', service);

@@ -1,6 +1,6 @@
 // Follows the quick start of each README in a project made by `nest new`. The tests build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -32,6 +32,7 @@ function quickStartOf(file: string) {
     main: find(/^\/\/ src\/main\.ts\n([^]*?)^```/m),
     start: find(/`(REDIS_URL=.*? npm start)`/),
     route: find(/`curl -X POST localhost:3001(.*?)`/),
+    paymentRecipe: find(/^```ts\n(import \{ IdempotencyModule[^]*?)^```/m),
     testImports: find(/`(imports: \[LockModule\.forRoot\(testLocks.*?\])`/),
   };
 }
@@ -138,17 +139,37 @@ it("passes the scaffold's unit test with that fix", async () => {
   await inProject('npm', 'test', ...VITEST_FLAGS);
 });
 
-it("passes the scaffold's e2e test without REDIS_URL only with the override that the README links to", async () => {
+it('compiles and passes the examples of the testing guide', async () => {
+  const [first] = examples('ts').filter(({ file }) => file === 'docs/guides/testing.md');
+  const [ownFile, others] = ['src/first.spec.ts', 'src/others.spec.ts'];
+  writeFileSync(sandbox.path('shop', ownFile), first!.code);
+  cpSync('test/e2e/testing.spec.ts', sandbox.path('shop', others));
+  edit(others, /import .* from '@jest\/globals';/, () => '');
+  edit(others, /import \{ silent \} .*/, () => 'const silent = { log() {}, warn() {}, error() {} };');
+  edit(others, /it\('matches the examples[^]*/, () => '');
+  // The guide says that Vitest emits decorator metadata here.
+  edit(others, /@Inject\(\w+\) /g, () => '');
+
+  await inProject('npx', 'tsc', '--noEmit', '--incremental', 'false');
+  expect(await inProject('npm', 'test', ...VITEST_FLAGS)).toMatch(/Test Files +3 passed/);
+  for (const file of [ownFile, others]) rmSync(sandbox.path('shop', file));
+});
+
+it("passes the scaffold's e2e test with the first recipe and no Redis only with the guide's overrides", async () => {
   const e2e = () => inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS);
   await expect(e2e()).rejects.toThrow('REDIS_URL');
 
-  const spec = 'test/app.e2e-spec.ts';
-  const original = readFileSync(sandbox.path('shop', spec));
+  const [spec, module] = ['test/app.e2e-spec.ts', 'src/app.module.ts'];
+  const originals = [spec, module].map((file) => [file, readFileSync(sandbox.path('shop', file))] as const);
+  const recipe = quickStart.paymentRecipe.replace('localhost:6379', `127.0.0.1:${await freePort()}`);
+  const nest = "import { Injectable, Module } from '@nestjs/common';\n";
+  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + recipe);
+  edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
   const { code } = examples('ts').find(({ code }) => code.includes('overrideProvider(LOCK_MODULE_OPTIONS)'))!;
   const [imports, statement] = code.split('\n\n');
   edit(spec, /const moduleFixture[^;]*;/, () => statement!, `${imports}\n`);
   await e2e();
-  writeFileSync(sandbox.path('shop', spec), original);
+  for (const [file, original] of originals) writeFileSync(sandbox.path('shop', file), original);
 });
 
 it("passes the scaffold's e2e test, with a second test that starts another application", async () => {

@@ -45,7 +45,10 @@ const GIVEN: Readonly<Record<string, string>> = {
 /** The pages whose first example is a whole file, which takes nothing for granted. */
 const OPENS_WITH_FILE = /^docs\/(guides\/.+|stores\/.+|zh\/(jobs|mysql|production|redis))\.md$/;
 const all = examples('ts');
-const wholeFiles = all.filter(({ file }, index) => OPENS_WITH_FILE.test(file) && all[index - 1]?.file !== file);
+const wholeFiles = all
+  .filter(({ file }, index) => OPENS_WITH_FILE.test(file) && all[index - 1]?.file !== file)
+  // It needs the globals of a test runner. test/package/scaffold.redis.spec.ts compiles it.
+  .filter(({ file }) => file !== 'docs/guides/testing.md');
 
 // Those before it are in a test that runs them: test/e2e/testing.spec.ts.
 const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
@@ -53,9 +56,9 @@ const parts = all
   .filter((example) => !wholeFiles.includes(example))
   .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))
   // It imports another example. test/package/runtime.spec.ts runs it.
-  .filter(({ code }) => !code.includes("'./account.service'"))
-  // test/package/sql-libraries.postgres.mysql.spec.ts compiles these with the libraries, and runs them.
-  .filter(({ file, code }) => file !== 'docs/guides/sql-libraries.md' || code.includes('SqlAdapter'))
+  .filter(({ code }) => !code.includes("'./account.service.js'"))
+  // sql-libraries.postgres.mysql.spec.ts and prisma8.postgres.spec.ts in test/package compile and run the others.
+  .filter(({ file, code }) => file !== 'docs/guides/sql-libraries.md' || code.includes("from 'postgres'"))
   // Excerpts, which test/package/sample.spec.ts compares with their sources.
   .filter(({ file }) => file !== 'sample-app/README.md')
   // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.
