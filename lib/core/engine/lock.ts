@@ -34,7 +34,8 @@ export interface Lock extends AsyncDisposable {
    */
   remaining(): number;
   /**
-   * Checks that the lock is still held, without a request to the store.
+   * Checks that the lock is still held, without a request to the store. It reads the monotonic clock, which on most
+   * systems does not count the time for which the machine was suspended.
    *
    * @throws LockLostError if the lock was lost or released
    */
