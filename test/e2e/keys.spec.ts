@@ -139,7 +139,7 @@ describe('a minified method', () => {
   it.each([
     ['{ accountId }', '<accountId>', [{ accountId: 7 }]],
     ['{ amount, accountId } = {}', '<accountId>', [{ amount: 1, accountId: 7 }]],
-    ['user, { accountId }', '<accountId>', [{ accountId: 1 }, { accountId: 7 }]],
+    ['{ name }, { accountId }', '<accountId>', [{ accountId: 1 }, { accountId: 7 }]],
     ['{ body: { accountId } }', '<accountId>', [{ body: { accountId: 7 } }]],
     ['{ account }', '<account.id>', [{ account: { id: 7 } }]],
     ['[{ accountId }]', '<accountId>', [[{ accountId: 7 }]]],
@@ -156,9 +156,16 @@ describe('a minified method', () => {
     expect(message).not.toMatch(/<[a-z]>/);
   });
 
-  it('is advised the properties that it destructures, if it has renamed one', async () => {
-    const { message } = await followAdvice('amount, { accountId: id }', '<id>', [1, { accountId: 7 }]);
-    expect(message).toContain('<1.accountId> if the parameter is destructured');
+  // The placeholder can mean a parameter that has lost its name, or a property that the source has renamed.
+  it.each([
+    ['id, { id: ignored, note }', '<0>', '<1.id>'],
+    ['user, id, { note }', '<0> or <1>', '<2.note>'],
+    ['amount, { accountId: id }', '<0>', '<1.accountId>'],
+  ])('with (%s) is advised both %s and %s for <id>', (parameters, whole, property) => {
+    const source = `class Orders { async pay(${parameters}) {} }`;
+    expect(() => decorateCompiled(source, DistributedLock('order:<id>'), { minify: true })).toThrow(
+      `position (${whole}) or mark it with @LockKey('id'). For a destructured property, use ${property}.`,
+    );
   });
 });
 

@@ -3,7 +3,7 @@ import { LockKeyError } from '../errors/index.js';
 import { checkKeys, refuseEmptySegment, valueEncoder } from './lock-key.js';
 import {
   declaredParameters,
-  destructuredPaths,
+  parameterPaths,
   parametersOf,
   property,
   type Parameters,
@@ -170,7 +170,7 @@ function requireReadable(
 ): ReadArgument {
   const { text, root } = placeholder;
   if (typeof read === 'function' && !isOneLetter(root)) return read;
-  const fixes = `${alternativesTo(placeholder, method)}, or pass a function as the key: (…args) => string.`;
+  const fixes = `${alternativesTo(placeholder, method)} Or pass a function as the key: (…args) => string.`;
   if (read === 'computed') {
     throw new LockKeyError(
       `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
@@ -191,16 +191,22 @@ function requireReadable(
   );
 }
 
-/** Returns the advice for a placeholder whose name cannot be read. */
+/**
+ * Returns the advice for a placeholder whose name cannot be read. For a destructured parameter, a position alone or
+ * `@LockKey()` would select the whole object, which every call would refuse as a key.
+ */
 function alternativesTo({ root, path }: Placeholder, method: AnyFunction): string {
   const written = (starts: readonly string[]) => starts.map((start) => `<${[start, ...path].join('.')}>`).join(' or ');
-  const destructured = destructuredPaths(method);
+  const declared = parameterPaths(method);
+  const whole = declared.filter((each) => !each.includes('.'));
+  const destructured = declared.filter((each) => each.includes('.'));
   const matching = destructured.filter((each) => each.endsWith(`.${root}`));
-  // A position alone, or @LockKey(), would select the whole object, which every call would refuse as a key.
-  if (matching.length > 0) return `Use the position and path of the destructured property, ${written(matching)}`;
   // A wrapper or an old compile target hides the destructuring too.
-  const possible = destructured.length > 0 ? destructured : [`0.${root}`];
-  return `Use a position (${written(['0'])}, or ${written(possible)} if the parameter is destructured), mark the parameter with @LockKey('${root}')`;
+  const properties = [matching, destructured].find(({ length }) => length > 0) ?? [`0.${root}`];
+  const forProperty = `For a destructured property, use ${written(properties)}.`;
+  if (whole.length === 0 && destructured.length > 0) return forProperty;
+  const positions = written(whole.length > 0 ? whole : ['0']);
+  return `For a whole parameter, use its position (${positions}) or mark it with @LockKey('${root}'). ${forProperty}`;
 }
 
 /**

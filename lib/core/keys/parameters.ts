@@ -41,12 +41,12 @@ export function declaredParameters(method: AnyFunction): { readonly names: strin
 }
 
 /**
- * Returns the position and path of each value that the parameters destructure: `1.body.id` for `(a, { body: { id } })`.
- * A minifier does not change them.
+ * Returns the position and path of each value that the parameters name: `0` and `1.body.id` for
+ * `(user, { body: { id } })`. A minifier does not change them.
  */
-export function destructuredPaths(method: AnyFunction): string[] {
+export function parameterPaths(method: AnyFunction): string[] {
   const { params = [] } = parseFunction(method) ?? {};
-  return params.flatMap((pattern, index) => pathsIn(pattern, String(index))).filter((path) => path.includes('.'));
+  return params.flatMap((pattern, index) => pathsIn(pattern, String(index)));
 }
 
 function pathsIn(node: Pattern | null, path: string): string[] {

@@ -385,7 +385,7 @@ describe('parameter names', () => {
   it('are not guessed where another decorator has wrapped the method', () => {
     const wrapped = ((...args: never[]) => args) as AnyFunction;
     expect(() => keyOf('order:<data.id>', wrapped, [{ id: 1 }])).toThrow(
-      /no parameter "data".*available: <args>.*position \(<0\.id>, or <0\.data\.id> if the parameter is destructured\)/,
+      /no parameter "data".*available: <args>.*position \(<0\.id>\).*destructured property, use <0\.data\.id>/,
     );
   });
 
@@ -422,7 +422,7 @@ describe('parameter names', () => {
       expect.objectContaining({
         code: 'LOCK_KEY',
         message: expect.stringMatching(
-          /one-letter.*minifier.*longer name.*position \(<0>, or <0\.customer> if.*@LockKey/,
+          /one-letter.*minifier.*longer name.*position \(<1> or <2>.*@LockKey.*<0\.customer>/,
         ),
       }),
     );
