@@ -405,7 +405,7 @@ function refusePrisma8(db: unknown): undefined {
   if (!hasMethod(db, 'toSql') || !hasMethod((db as { raw?: unknown }).raw, 'sql')) return undefined;
   throw new LockOptionsError(
     'A client or transaction of Prisma 8 cannot be passed directly. Give a store the URL of the database, ' +
-      'lockInTransaction() and onceInTransaction() an adapter, and fencedRow() a pool of the driver. ' +
+      'lockInTransaction() and onceInTransaction() an adapter, and fencedRow() a pool of pg, outside any transaction. ' +
       'See "Prisma" in docs/guides/sql-libraries.md of nestjs-distributed-lock.',
   );
 }
