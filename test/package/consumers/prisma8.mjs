@@ -39,7 +39,7 @@ test('a contended transaction stays usable, and fencing tokens keep all their di
     await db.transaction(async (tx) => {
       const adapter = adapterOf(tx);
       await assert.rejects(lockInTransaction(adapter, 'held', options), { code: 'LOCK_CONTENDED' });
-      // 2 ** 62, where a number has no odd integers.
+      // 2 ** 62, so that a JavaScript number would round the next token.
       await pool.query("SELECT setval('locks.distributed_lock_tx_fence', 4611686018427387904)");
       assert.equal((await lockInTransaction(adapter, 'free', options)).fencingToken, 2n ** 62n + 1n);
     });

@@ -25,7 +25,7 @@ import { EtcdWatches } from './etcd-watches.js';
 const MAX_ATTEMPTS = 20;
 const PAGE_SIZE = 1_000;
 const PROBE_TTL_SECONDS = 5;
-/** By minor version, the first patch in which a former leader does not revoke leases. Later minor versions have it. */
+/** The patch release of each affected minor version that stops a former leader from revoking live leases. */
 const LEASE_FIX_PATCHES: Partial<Record<string, number>> = { '3.4': 31, '3.5': 13 };
 
 /**
