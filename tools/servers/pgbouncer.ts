@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import pg from 'pg';
 import { serverFolder, serverUser } from './postgres-server.js';
 import { freePort, isListening } from './ports.js';
 import { ServerProcess } from './server-process.js';
@@ -44,6 +45,7 @@ export class PgBouncer {
         'unix_socket_dir =',
         `auth_type = ${password ? 'scram-sha-256' : 'trust'}`,
         `auth_file = ${users}`,
+        `stats_users = ${username}`,
         `pool_mode = ${mode}`,
         `default_pool_size = ${poolSize}`,
         `server_round_robin = ${Number(roundRobin)}`,
@@ -59,6 +61,17 @@ export class PgBouncer {
 
   get log(): string {
     return this.running.output;
+  }
+
+  /** Counts the clients that it holds against `max_client_conn`, including waiting ones that have gone. */
+  async countClients(): Promise<number> {
+    const client = new pg.Client(new URL('/pgbouncer', this.url).href);
+    await client.connect();
+    try {
+      return (await client.query('SHOW CLIENTS')).rows.length - 1;
+    } finally {
+      await client.end();
+    }
   }
 
   async stop(): Promise<void> {

@@ -33,6 +33,7 @@ const onMariadb = (host: string, ssl: object | true) =>
   mysqlStore({ pool: new Sequelize(urlOf(host, 'mariadb'), { dialectOptions: { ssl } }), ...PATIENT });
 
 tlsCases(certificate, {
+  connectsInBackground: true,
   withSettings: {
     'a URL': (host, ssl) =>
       mysqlStore({

@@ -34,6 +34,7 @@ const urlOf = (host: string) => server.url.replace('127.0.0.1', host);
 const optionsOf = <Ssl>(host: string, ssl: Ssl) => ({ host, port: server.port, user: 'postgres', ssl });
 
 tlsCases(certificate, {
+  connectsInBackground: true,
   withSettings: {
     'a URL': (host, { ca }) => {
       const files = {

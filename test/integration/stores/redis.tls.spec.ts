@@ -19,7 +19,7 @@ import { PATIENT, rotationCase, tlsCases, trusting, useCertificate, type TlsSett
 
 const certificate = await useCertificate();
 const start = (...args: string[]) =>
-  RedisServer.start({ tls: certificate, args: ['--tls-auth-clients', 'yes', ...args] });
+  RedisServer.start({ tls: certificate, args: ['--tls-auth-clients', 'yes', '--appendonly', 'yes', ...args] });
 
 const cluster = await start(
   ...['--cluster-enabled', 'yes', '--tls-cluster', 'yes', '--cluster-port', String(await freePort())],

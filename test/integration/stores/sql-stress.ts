@@ -4,6 +4,8 @@ import { once } from 'node:events';
 import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { within } from '../../../lib/core/deadline.js';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { detailOf } from '../../../lib/core/errors/index.js';
+import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { take } from '../../support/stores/requests.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
@@ -166,4 +168,20 @@ export async function expectExitDuringStall(server: TestServer, connection: stri
   child.stdin.end();
 
   expect(await within(exited, 20_000, 'the exit')).toEqual([0, null]);
+}
+
+/** Starts one of each of `calls` every 50 ms for `duration` ms, and returns promises of their errors. */
+export async function underLoad(calls: readonly Call[], duration: number): Promise<Promise<unknown>[]> {
+  const outcomes: Promise<unknown>[] = [];
+  const arrivals = setInterval(() => {
+    for (const call of calls) outcomes.push(call(ownerToken()).then(() => undefined, detailOf));
+  }, 50);
+  await elapse(duration);
+  clearInterval(arrivals);
+  return outcomes;
+}
+
+/** Resolves when each of `calls` has succeeded. */
+export async function untilRecovered(calls: readonly Call[]): Promise<void> {
+  await Promise.all(calls.map((call) => until(() => succeeds(call(ownerToken())))));
 }

@@ -16,6 +16,7 @@ import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { RotationCommands, RotationConfig } from './certificate-rotation.worker.js';
 
 type Store = LockStore | RecordStore;
+type Observer = (options: ConnectionOptions, socket: EventEmitter) => void;
 
 /** The options of `tls.connect()`, in PEM format. */
 export interface TlsSettings {
@@ -35,6 +36,8 @@ interface TlsForms {
   readonly withSettings: Readonly<Record<string, (host: string, settings: TlsSettings) => Store | Promise<Store>>>;
   /** Those that only switch TLS on. */
   readonly withDefaults: Readonly<Record<string, (host: string) => Store | Promise<Store>>>;
+  /** Whether the store connects outside the async context of its callers. */
+  readonly connectsInBackground?: boolean;
 }
 
 export const PATIENT = { commandTimeout: '20s', connectTimeout: '20s' } as const;
@@ -57,15 +60,21 @@ export function trusting(certificate: Certificate): Required<TlsSettings> {
   return { ca: cert, cert, key: readFileSync(certificate.key, 'utf8') };
 }
 
-export function tlsCases(certificate: Certificate, { withSettings, withDefaults }: TlsForms): void {
+export function tlsCases(certificate: Certificate, forms: TlsForms): void {
+  const { withSettings, withDefaults, connectsInBackground } = forms;
   const cleanUps = useCleanUps();
 
   /** By async context, because the gRPC client of a closed store can still connect during a later test. */
-  const observers = new AsyncLocalStorage<(options: ConnectionOptions, socket: EventEmitter) => void>();
+  const observers = new AsyncLocalStorage<Observer>();
+  let backgroundObserver: Observer | undefined;
+  const observe = <T>(observer: Observer, work: () => T): T => {
+    if (connectsInBackground) backgroundObserver = observer;
+    return observers.run(observer, work);
+  };
   const { connect } = tls;
   const spy = jest.spyOn(tls, 'connect').mockImplementation((...args) => {
     const socket = connect(...args);
-    observers.getStore()?.(args[0] as ConnectionOptions, socket);
+    (observers.getStore() ?? backgroundObserver)?.(args[0] as ConnectionOptions, socket);
     return socket;
   });
   afterAll(() => spy.mockRestore());
@@ -76,7 +85,7 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
    */
   function outcomeOf(store: Store): Promise<unknown> {
     return new Promise((resolve) => {
-      const opened = observers.run(
+      const opened = observe(
         (_, socket) => socket.on(errorMonitor, ({ code }: NodeJS.ErrnoException) => resolve(code)),
         () => store.open().then(() => resolve('opened'), resolve),
       );
@@ -91,7 +100,7 @@ export function tlsCases(certificate: Certificate, { withSettings, withDefaults 
       store.onWarning = (warning) => warnings.push(warning);
       cleanUps.push(() => store.close());
       const verifies = new Set<boolean>();
-      await observers.run(
+      await observe(
         ({ rejectUnauthorized = true }) => verifies.add(rejectUnauthorized),
         () => store.open().then(() => ('complete' in store ? awaitRecord(store) : handOver(store))),
       );

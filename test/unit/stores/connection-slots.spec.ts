@@ -7,16 +7,15 @@ useVirtualTime();
 
 const TIMEOUT = 4_000;
 
-const newSlots = (size: number): ConnectionSlots => new ConnectionSlots(size, () => new Error('timeout'));
+const newSlots = (size: number): ConnectionSlots =>
+  new ConnectionSlots(size, { hasIdle: () => true, onShortage() {}, timeoutError: () => new Error('timeout') });
 
 /** Requests a slot. The returned object shows the outcome, once there is one. */
 function take(slots: ConnectionSlots, turn: Turn): { state: string } {
-  const outcome = { state: slots.tryTake(turn.priority) ? 'taken' : 'waiting' };
-  if (outcome.state === 'taken') return outcome;
-  slots.wait(turn, TIMEOUT).then(
-    () => (outcome.state = 'taken'),
-    (error: unknown) => (outcome.state = (error as Error).message),
-  );
+  const outcome = { state: 'waiting' };
+  slots
+    .take(turn, TIMEOUT, async () => (outcome.state = 'taken'))
+    .catch((error: unknown) => (outcome.state = (error as Error).message));
   return outcome;
 }
 
@@ -26,7 +25,7 @@ it('serves renewals, releases, calls and clean-up in this order, and each kind i
   slots.tryTake('call');
   const priorities: Priority[] = ['cleanup', 'call', 'release', 'call', 'renewal'];
   const waits = priorities.map(async (priority, index) => {
-    await slots.wait({ priority }, TIMEOUT);
+    await slots.take({ priority }, TIMEOUT, async () => undefined);
     served.push(`${priority} ${index}`);
     slots.free(priority, true);
   });

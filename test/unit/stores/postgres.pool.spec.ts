@@ -1,9 +1,12 @@
 import { EventEmitter } from 'node:events';
-import { setImmediate as turn } from 'node:timers/promises';
-import { beforeEach, expect, jest, test } from '@jest/globals';
+import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
+import { nextTurn as turn } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
+
+useVirtualTime();
 
 const FATAL = Object.assign(new Error('terminating connection due to administrator command'), { code: '57P01' });
 
@@ -87,13 +90,10 @@ test('a connection that ends while it is handed to the next caller is replaced',
 });
 
 test('connect() times out if the server ends every connection', async () => {
-  doomed = 100;
-  // Each attempt takes a second.
-  const now = jest.spyOn(performance, 'now').mockImplementation(() => made.length * 1_000);
+  doomed = Infinity;
   const error: unknown = await poolOf(2)
     .connect(20_000)
     .catch((reason: unknown) => reason);
-  now.mockRestore();
   expect(error).toMatchObject({ code: LockErrorCode.Store, message: expect.stringContaining('within 20000 ms') });
   expect(unheard).toEqual([]);
 });

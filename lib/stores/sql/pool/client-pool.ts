@@ -2,7 +2,9 @@ import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
 import { Deadline, within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
+import { inBackground } from '../../../utils/async-context.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
+import { ConnectAttempts } from './connect-attempts.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import {
@@ -17,6 +19,12 @@ import { Reaper } from './reaper.js';
 
 /** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
+
+/**
+ * How long a new connection waits to be identified once the pool has abandoned `poolSize` in a row at that step. Their
+ * logins have succeeded, so a pooler is probably queueing their statements, and counts them until it has served them.
+ */
+const QUEUED_IDENTIFY_TIMEOUT_MS = 30_000;
 
 /** The idle time before a TCP keep-alive. The system's default is two hours; a NAT gateway may wait only 4 minutes. */
 const KEEP_ALIVE_DELAY_MS = 10_000;
@@ -35,7 +43,7 @@ export interface PoolSettings {
   readonly commandTimeout: number;
 }
 
-/** A caller that waits for the driver's pool. */
+/** A request to the driver's pool. */
 interface Checkout {
   readonly deadline: Deadline;
   readonly reject: (error: unknown) => void;
@@ -47,6 +55,8 @@ interface Checkout {
  * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of
  * `poolSize` slots. If it is closed while a statement runs, its slot stays taken until the {@link Reaper} has
  * terminated the session, over the one further connection.
+ *
+ * Callers wait for an idle connection. The pool opens new ones in the background, when {@link ConnectAttempts} allows.
  */
 export abstract class ClientPool<
   Pool = unknown,
@@ -61,9 +71,15 @@ export abstract class ClientPool<
   readonly #slots: ConnectionSlots;
   readonly #reaper = new Reaper({
     terminate: (sessions) => this.#terminate(sessions),
-    onUnreachable: (error) => this.#onUnreachable(error),
-    isAwaited: () => this.#slots.hasWaiters,
+    onUnreachable: () => this.#closed && this.#reaper.stop(),
   });
+  readonly #attempts = new ConnectAttempts(() => this.#grow());
+  /** The number of consecutive new connections that could not be prepared. */
+  #abandoned = 0;
+  /** The new clients that are on their way to a waiting caller. */
+  readonly #untried = new WeakSet<Client>();
+  /** The connections that are checked out, and have not failed. */
+  readonly #lent = new Set<Connection>();
   /** The discarded connections whose sessions may still exist. */
   readonly #terminations = new Set<Promise<void>>();
   /** The connections that are checked out, or whose sessions are being terminated. */
@@ -84,7 +100,14 @@ export abstract class ClientPool<
     this.address = address;
     this.#limits = settings;
     this.#server = `${product} at ${address}`;
-    this.#slots = new ConnectionSlots(poolSize, (timeout) => this.#exhaustedError(timeout));
+    this.#slots = new ConnectionSlots(poolSize, {
+      hasIdle: () => this.idleCount(this.pool as Pool) > 0,
+      onShortage: () => this.#grow(),
+      timeoutError: (timeout) => {
+        const isConnecting = this.#attempts.inFlight > 0 || this.#attempts.isFailing;
+        return isConnecting ? this.#timeoutError(timeout) : this.#exhaustedError(timeout);
+      },
+    });
   }
 
   protected abstract create(): Promise<Pool>;
@@ -109,24 +132,20 @@ export abstract class ClientPool<
 
   /** Checks out a connection. Rejects after `timeout` ms, not counting the time in a queue that moves. */
   async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
-    const pool = this.pool ?? (await this.#ensurePool());
-    const { priority } = turn;
-    let end = performance.now() + timeout;
-    const left = (): number => Math.max(0, end - performance.now());
+    if (this.pool === undefined) await this.#ensurePool();
+    let retryUntil: number | undefined;
     for (;;) {
       if (this.#isClosed()) throw this.#closedError();
-      if (!this.#slots.tryTake(priority)) {
-        this.#reaper.retry();
-        const remaining = left();
-        await this.#slots.wait(turn, timeout);
-        end = performance.now() + remaining;
-      }
-      const connection = await this.#checkOut(pool, this.#lender(priority), timeout, left());
-      if (!this.#sessions.has(connection.client)) await this.#prepare(connection, left);
+      const connection = await this.#slots.take(turn, timeout, () =>
+        this.#checkOut(this.#lender(turn.priority), timeout),
+      );
+      // An idle connection can close at any moment, and the driver then opens another.
+      if (!connection.isIdentified) await this.#prepare(connection, timeout);
       if (this.#isClosed()) connection.release();
       if (!connection.isEnded) return connection;
       // The connection ended right after checkout; the next one may be healthy.
-      if (left() === 0) throw this.#timeoutError(timeout);
+      retryUntil ??= performance.now() + timeout;
+      if (performance.now() >= retryUntil) throw this.#timeoutError(timeout);
     }
   }
 
@@ -150,11 +169,12 @@ export abstract class ClientPool<
   /** Closes the store's connections. The application's pool stays open. */
   async close(): Promise<void> {
     this.#closed = true;
-    this.#slots.rejectWaiters(this.#closedError());
-    this.#reaper.retry();
+    this.#slots.rejectWaiters(this.#closedError(), 'termination');
     // A statement in flight may yet time out, and its session would outlive the process.
     await within(this.#inUse.idle(), 2 * this.#limits.commandTimeout, 'closing').catch(() => undefined);
     this.#reaper.stop();
+    this.#slots.rejectWaiters(this.#closedError());
+    for (const connection of this.#lent) if (!connection.isIdentified) connection.destroy();
     for (const checkout of this.#checkouts) this.#giveUp(checkout, this.#closedError());
     const pool = await this.#creating?.catch(() => undefined);
     if (pool) await this.end(pool);
@@ -219,15 +239,55 @@ export abstract class ClientPool<
     };
   }
 
+  /** Starts an attempt to connect if callers wait for a connection, and the state of the server allows it. */
+  #grow(): void {
+    if (!this.#attempts.mayStart) return;
+    const priority = this.#slots.takeForNewConnection(this.#attempts.inFlight);
+    if (priority !== undefined) void inBackground(() => this.#addConnection(priority));
+  }
+
+  /** Opens and prepares a connection, and releases it to the most urgent caller. Never rejects. */
+  async #addConnection(priority: Priority): Promise<void> {
+    const { connectTimeout, commandTimeout, poolSize } = this.#limits;
+    const end = performance.now() + connectTimeout;
+    let connection: Connection | undefined;
+    // A login is no sign of life for the callers that wait: their statements may still time out.
+    const onReleased = (): void => this.#slots.free(priority, false, connection !== undefined);
+    this.#attempts.start();
+    try {
+      connection = await this.#checkOut({ ...this.#lender(priority), onReleased }, connectTimeout);
+      const minimum = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
+      const timeout = Math.max(end - performance.now(), commandTimeout, minimum);
+      if (!connection.isIdentified) await this.#prepare(connection, timeout);
+    } catch (error) {
+      if (connection) this.#abandoned += 1;
+      this.#failWaiters(error);
+    }
+    this.#attempts.end();
+    if (connection?.isEnded === false) {
+      this.#abandoned = 0;
+      if (this.#slots.demand > 0) this.#untried.add(connection.client);
+      connection.release();
+    } else {
+      this.#attempts.onFailure();
+      this.#grow();
+    }
+  }
+
   /**
-   * Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too.
-   *
-   * @param left the remainder of `timeout`, in ms
+   * Passes the failure of a new connection to the callers that wait, unless a connection in use may yet serve them, as
+   * when the server has reached its limit of connections.
    */
-  #checkOut(pool: Pool, lender: Lender, timeout: number, left = timeout): Promise<Connection> {
+  #failWaiters(error: unknown): void {
+    for (const connection of this.#lent) if (connection.isBusy) return;
+    this.#slots.rejectWaiters(error);
+  }
+
+  /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
+  #checkOut(lender: Lender, timeout: number): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const onLate = (): void => this.#giveUp(checkout, this.#timeoutError(timeout));
-      const checkout: Checkout = { deadline: new Deadline(left, onLate), reject };
+      const checkout: Checkout = { deadline: new Deadline(timeout, onLate), reject };
       let isCalled = false;
       this.#checkouts.add(checkout);
       const done = (error: unknown, client?: Client): void => {
@@ -236,9 +296,7 @@ export abstract class ClientPool<
         isCalled = true;
         checkout.deadline.cancel();
         if (this.#checkouts.delete(checkout) && client !== undefined) {
-          const connection = this.open(client, this.#counted(lender));
-          connection.session = this.#sessions.get(client);
-          resolve(connection);
+          resolve(this.#lend(client, lender));
           return;
         }
         client?.release();
@@ -246,24 +304,46 @@ export abstract class ClientPool<
         reject(error);
       };
       try {
-        this.checkOut(pool, done);
+        this.checkOut(this.pool as Pool, done);
       } catch (error) {
         done(error);
       }
     });
   }
 
-  /** Counts a connection as in use until it is released, or its session has ended. */
-  #counted(lender: Lender): Lender {
-    this.#inUse.add();
-    return {
-      onFailure: () => lender.onFailure(),
+  /**
+   * Wraps a client, and counts it as in use until it is released, or its session has ended.
+   *
+   * The first use of a new client decides whether its attempt has succeeded, because a read-only server, or a pooler
+   * without a server, accepts every login.
+   */
+  #lend(client: Client, lender: Lender): Connection {
+    const isFirstUse = this.#untried.delete(client);
+    const connection = this.open(client, {
+      onFailure: (cause) => {
+        this.#lent.delete(connection);
+        // Not after a timeout, whose cause may be the row of one key.
+        if (isFirstUse && !(cause instanceof LockStoreError)) this.#failWaiters(cause);
+        lender.onFailure(cause);
+      },
       onReleased: (hasReplied) => {
+        this.#lent.delete(connection);
+        if (hasReplied) this.#attempts.onReply();
+        if (isFirstUse) this.#attempts.reset();
         lender.onReleased(hasReplied);
         this.#inUse.done();
       },
-      onDiscarded: (closed, session) => lender.onDiscarded(closed, session).then(() => this.#inUse.done()),
-    };
+      onDiscarded: (closed, session) => {
+        this.#lent.delete(connection);
+        if (isFirstUse) this.#attempts.onFailure();
+        return lender.onDiscarded(closed, session).then(() => this.#inUse.done());
+      },
+    });
+    connection.session = this.#sessions.get(client);
+    connection.isIdentified = this.#sessions.has(client);
+    this.#lent.add(connection);
+    this.#inUse.add();
+    return connection;
   }
 
   #giveUp(checkout: Checkout, error: LockStoreError): void {
@@ -274,41 +354,54 @@ export abstract class ClientPool<
 
   /**
    * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the
-   * connection if a listener fails.
-   *
-   * @param left returns the remaining time, in ms
+   * connection and rejects if a listener fails, if no statement works, or after `timeout` ms.
    */
-  async #prepare(connection: Connection, left: () => number): Promise<void> {
+  async #prepare(connection: Connection, timeout: number): Promise<void> {
     const { client } = connection;
+    const end = performance.now() + timeout;
     const listeners = this.#listeners.get(client);
     try {
-      if (listeners && !connection.isEnded) await within(listeners, left(), 'a connect listener of the pool');
+      if (listeners && !connection.isEnded) await within(listeners, timeout, 'a connect listener of the pool');
     } catch (error) {
       connection.destroy();
       throw error;
     }
+    const run: RunSql = (text, params) => connection.query(text, params, end - performance.now());
     try {
-      connection.session = await this.identify(this.#runOn(connection), client);
+      connection.session = await this.identify(run, client);
     } catch (error) {
-      if (connection.isEnded && error instanceof LockStoreError) throw error;
-      // Otherwise the caller tries another connection, or this is a proxy that does not know the statement.
+      if (connection.isEnded) {
+        // After a broken socket, the callers wait for another connection.
+        if (error instanceof LockStoreError) throw error;
+        return;
+      }
+      // A proxy that does not know the statement runs others. One that has lost its server does not.
+      await run('SELECT 1', []).catch(() => {
+        connection.destroy();
+        throw error;
+      });
     }
     this.#sessions.set(client, connection.session);
-  }
-
-  #runOn(connection: Connection): RunSql {
-    return (text, params) => connection.query(text, params, this.#limits.commandTimeout);
+    connection.isIdentified = true;
   }
 
   /** Runs without a slot. The driver's pool has room, because it no longer counts the connections of these sessions. */
   async #terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]> {
-    const { connectTimeout } = this.#limits;
-    // These statements never wait, so their session ends with its socket.
-    const lender: Lender = { onFailure: () => undefined, onReleased: () => undefined, onDiscarded: (closed) => closed };
-    const connection = await this.#checkOut(this.pool as Pool, lender, connectTimeout);
-    if (!this.#sessions.has(connection.client)) await this.#prepare(connection, () => connectTimeout);
+    const { connectTimeout, commandTimeout } = this.#limits;
+    const priority = 'termination';
+    const lender: Lender = {
+      onFailure: () => undefined,
+      // Its replies are no sign of life for callers, who may wait for sessions that do not end.
+      onReleased: () => this.#slots.free(priority, false),
+      // These statements never wait, so their session ends with its socket.
+      onDiscarded: (closed) => closed,
+    };
+    const connection = await this.#slots.take({ priority }, connectTimeout, () =>
+      this.#checkOut(lender, connectTimeout),
+    );
+    if (!connection.isIdentified) await this.#prepare(connection, connectTimeout);
     try {
-      return await this.terminate(this.#runOn(connection), sessions);
+      return await this.terminate((text, params) => connection.query(text, params, commandTimeout), sessions);
     } catch (error) {
       if (connection.isEnded) throw error;
       // The server has refused. Waiting for these sessions would take their slots out of use.
@@ -316,12 +409,6 @@ export abstract class ClientPool<
     } finally {
       connection.release();
     }
-  }
-
-  #onUnreachable(error: unknown): void {
-    if (this.#closed) this.#reaper.stop();
-    // No slot can become free, so callers learn the reason now instead of timing out.
-    else if (this.#reaper.size === this.#slots.size) this.#slots.rejectWaiters(error);
   }
 
   /**
@@ -334,15 +421,15 @@ export abstract class ClientPool<
     const { pool } = this;
     if (pool === undefined || this.#closed) return;
     for (let left = this.idleCount(pool); left > 0 && this.#slots.tryTake('call'); left -= 1) {
-      this.#verifyOne(pool).catch(() => undefined);
+      this.#verifyOne().catch(() => undefined);
     }
   }
 
-  async #verifyOne(pool: Pool): Promise<void> {
+  async #verifyOne(): Promise<void> {
     const lender = { ...this.#lender('call'), onFailure: () => undefined };
-    const connection = await this.#checkOut(pool, lender, VERIFY_TIMEOUT_MS);
+    const connection = await this.#checkOut(lender, VERIFY_TIMEOUT_MS);
     // The pool may have opened a new client, on which the connect listeners still run their statements.
-    if (!this.#sessions.has(connection.client)) await this.#prepare(connection, () => VERIFY_TIMEOUT_MS);
+    if (!connection.isIdentified) await this.#prepare(connection, VERIFY_TIMEOUT_MS);
     try {
       await connection.verifyPrimary(VERIFY_TIMEOUT_MS);
     } finally {
@@ -356,7 +443,7 @@ export abstract class ClientPool<
 
   #exhaustedError(timeout: number): LockStoreError {
     return new LockStoreError(
-      `all ${this.#slots.size} connections of the store to ${this.#server} are in use, or still connecting: ` +
+      `all ${this.#slots.size} connections of the store to ${this.#server} are in use: ` +
         `none became free within ${Math.round(timeout)} ms`,
     );
   }

@@ -28,7 +28,7 @@ export interface PooledClient {
 /** The pool that a connection reports to. */
 export interface Lender {
   /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
-  onFailure(): void;
+  onFailure(cause: unknown): void;
   /** @param hasReplied whether the server has replied to a statement since the checkout */
   onReleased(hasReplied: boolean): void;
   /**
@@ -56,6 +56,8 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   onEnded: (() => void) | undefined;
   /** `undefined` if the session cannot be terminated, as behind a pooler. */
   session: SessionId | undefined;
+  /** Whether the pool has identified the session. Until then, no statement writes, so none needs to be cancelled. */
+  isIdentified = false;
   /** A query whose column `read_only` says whether the server is a replica or a demoted primary. */
   protected abstract readonly readOnlyQuery: string;
   /** The reason why the connection can no longer be used. */
@@ -86,6 +88,11 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   /** Whether the connection has failed, or was released or destroyed. */
   get isEnded(): boolean {
     return this.#endReason !== undefined;
+  }
+
+  /** Whether a statement is in flight. */
+  get isBusy(): boolean {
+    return this.#statement !== undefined;
   }
 
   /** Sends a statement. `done` may be called more than once. */
@@ -138,8 +145,9 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   async verifyPrimary(timeout: number): Promise<void> {
     const { rows } = await this.query(this.readOnlyQuery, [], timeout);
     if (!readBoolean(rows[0]?.['read_only'], 'read_only')) return;
-    this.#markStale();
-    throw new NotPrimaryError();
+    const error = new NotPrimaryError();
+    this.#markStale(error);
+    throw error;
   }
 
   /** Returns the connection to its pool. */
@@ -170,7 +178,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     this.#takeStatement();
     this.#hasReplied = true;
     if (reply === undefined) {
-      if (this.isReadOnly(error)) this.#markStale();
+      if (this.isReadOnly(error)) this.#markStale(error);
       statement.reject(error);
       return;
     }
@@ -188,14 +196,14 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     return statement;
   }
 
-  #markStale(): void {
+  #markStale(cause: unknown): void {
     this.#isStale = true;
-    this.lender.onFailure();
+    this.lender.onFailure(cause);
   }
 
   #fail(cause: Error): void {
     if (this.#endReason !== undefined) return;
-    this.lender.onFailure();
+    this.lender.onFailure(cause);
     this.#end(cause);
   }
 
@@ -207,8 +215,9 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     const statement = this.#takeStatement();
     // An idle session ends with its socket, but one that runs a statement may not notice.
     const session = statement && this.session;
+    const cancels = statement !== undefined && session === undefined && this.isIdentified;
     // Nobody awaits the clean-up, so a rejection would crash the process.
-    const closed = this.discard(statement !== undefined && session === undefined).catch(ignore);
+    const closed = this.discard(cancels).catch(ignore);
     void this.lender.onDiscarded(closed, session);
     statement?.reject(cause);
     this.onEnded?.();

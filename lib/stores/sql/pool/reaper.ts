@@ -13,9 +13,7 @@ interface ReaperHost {
   /** Tells the server to terminate sessions, and returns those that still exist. Rejects if it cannot be reached. */
   terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
   /** Called when {@link terminate} has rejected. */
-  onUnreachable(error: unknown): void;
-  /** Whether a caller waits for the outcome, so that the process must stay alive. */
-  isAwaited(): boolean;
+  onUnreachable(): void;
 }
 
 /**
@@ -27,16 +25,10 @@ export class Reaper {
   readonly #pending = new Map<SessionId, { readonly until: number; readonly resolve: () => void }>();
   #isRunning = false;
   #isStopped = false;
-  #isUnreachable = false;
   #retries = 0;
-  #pause = new WakeSignal();
+  readonly #pause = new WakeSignal();
 
   constructor(private readonly host: ReaperHost) {}
-
-  /** The number of sessions that may still exist. */
-  get size(): number {
-    return this.#pending.size;
-  }
 
   /** Resolves when the server no longer has the session. Never rejects. */
   reap(session: SessionId): Promise<void> {
@@ -46,13 +38,6 @@ export class Reaper {
       if (this.#isRunning) this.#pause.notify();
       else void inBackground(() => this.#run());
     });
-  }
-
-  /**
-   * Tries again now if the server could not be reached, because a caller needs a slot or the reason why there is none.
-   */
-  retry(): void {
-    if (this.#isUnreachable) this.#pause.notify();
   }
 
   /** Gives up the remaining sessions, and all later ones. */
@@ -67,7 +52,7 @@ export class Reaper {
     while (this.#pending.size > 0 && !this.#isStopped) {
       await this.#attempt();
       if (this.#pending.size === 0) break;
-      this.#pause = new WakeSignal({ keepAlive: this.host.isAwaited() });
+      this.#pause.reset();
       await this.#pause.sleep(backoff(this.#retries++, BACKOFF));
     }
     this.#keepOnly(() => false);
@@ -79,10 +64,8 @@ export class Reaper {
     let remaining: readonly SessionId[] = sessions;
     try {
       remaining = await this.host.terminate(sessions);
-      this.#isUnreachable = false;
-    } catch (error) {
-      this.#isUnreachable = true;
-      this.host.onUnreachable(error);
+    } catch {
+      this.host.onUnreachable();
     }
     const now = systemClock.now();
     this.#keepOnly((session, until) => now < until && (remaining.includes(session) || !sessions.includes(session)));

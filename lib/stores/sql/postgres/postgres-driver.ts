@@ -41,6 +41,7 @@ export type PostgresStream = Duplex & Pick<Socket, 'connect'> & Partial<Pick<Soc
 /** The members of the store's pool that it uses. */
 export interface CallbackPool {
   readonly idleCount: number;
+  readonly waitingCount: number;
   on(event: 'connect' | 'error', listener: (client: PostgresClient) => void): unknown;
   /** Checks out a client. `done` is called in the same tick in which the pool removes its own error listener. */
   connect(done: (error: Error | undefined, client?: PostgresClient) => void): unknown;

@@ -110,7 +110,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
   } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const poolSize = poolSizeOf({ pool, config, maxConnections }, 'max', callSite);
   // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
-  const limits = { max: poolSize, min: 0, connectionTimeoutMillis: settings.connectTimeout + 500 };
+  const limits = { max: poolSize, min: 0, connectionTimeoutMillis: settings.connectTimeout + 100 };
   const own = { ...pool?.settings, ...limits, ...config };
   const source = { config: own, template: pool?.pool, onConnect: pool?.onConnect };
   const clientOptions = clientOptionsOf(source);

@@ -82,8 +82,9 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
     return epoch === undefined ? undefined : { id, epoch };
   }
 
-  protected idleCount({ idleCount }: CallbackPool): number {
-    return idleCount;
+  protected idleCount({ idleCount, waitingCount }: CallbackPool): number {
+    // pg hands out an idle connection in the next tick.
+    return idleCount - waitingCount;
   }
 }
 
