@@ -27,7 +27,7 @@ export interface Table {
   readonly columns: Readonly<Record<string, string>>;
   /** The columns of a secondary index. */
   readonly index?: string;
-  /** The clause that follows the columns. */
+  /** A storage parameter on PostgreSQL, or a table option on SQLite. */
   readonly storage?: string;
   /** The privileges that the feature needs. Defaults to {@link READ_WRITE}. */
   readonly privileges?: readonly string[];

@@ -5,7 +5,14 @@ const ID = 'bytea PRIMARY KEY';
 const TEXT = 'text NOT NULL';
 const TIME = 'timestamptz NOT NULL';
 // Free space on each page allows HOT updates, so that renewals do not touch the index.
-const storage = 'WITH (fillfactor = 70)';
+const storage = 'fillfactor = 70';
+
+/**
+ * The storage parameters of every table. Each can become empty, and VACUUM would then truncate it under an exclusive
+ * lock. A standby replays that lock, and cancels the queries in its way, such as those of `pg_dump`. A TOAST table does
+ * not inherit this parameter.
+ */
+const NEVER_TRUNCATED = 'vacuum_truncate = false, toast.vacuum_truncate = false';
 
 /** Declares the objects of a feature on PostgreSQL. */
 function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
@@ -111,7 +118,7 @@ function creation(set: TableSet, object: SqlObject): string[] {
     return [`CREATE ${object.kind} ${name}${object.kind === 'FUNCTION' ? TOKEN_FUNCTION : ''}`];
   const { storage, index } = object;
   return [
-    `CREATE TABLE ${name} ${tableBody(object)}${storage ? ` ${storage}` : ''}`,
+    `CREATE TABLE ${name} ${tableBody(object)} WITH (${storage ? `${storage}, ` : ''}${NEVER_TRUNCATED})`,
     ...(index ? [`CREATE INDEX ON ${name} (${index})`] : []),
   ];
 }

@@ -82,6 +82,32 @@ it('stores and migrations run under the table locks of a dump, and with a public
   for (const { name } of rows) await admin.query(`DELETE FROM ${name}`);
 });
 
+it('VACUUM truncates no table that has become empty, because a standby would cancel its dump for that', async () => {
+  const { admin, migrate } = await newDatabase();
+  await migrate();
+  const sizes = async () => {
+    const { rows } = await admin.query<{ name: string; heap: string; toast: string }>(`
+      SELECT relname AS name, pg_relation_size(oid) AS heap, pg_relation_size(reltoastrelid) AS toast
+      FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname`);
+    return rows;
+  };
+  // Too long for its row, even if compressed.
+  const long = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 1000) AS n)";
+  await admin.query(`
+    INSERT INTO distributed_lock VALUES ('1', ${long}, '', '', NULL, now(), now());
+    INSERT INTO distributed_lock_waiter (id, owner, expires_at) VALUES ('1', '', now());
+    INSERT INTO idempotency_record VALUES ('1', '', '', '', ${long}, false, now());
+    INSERT INTO distributed_lock_tx VALUES ('1', ${long});
+    INSERT INTO distributed_lock_once VALUES ('1', '', ${long}, now())`);
+  const filled = await sizes();
+  expect(filled.filter(({ heap }) => heap === '0')).toEqual([]);
+
+  for (const { name } of filled) await admin.query(`DELETE FROM ${name}`);
+  await admin.query('VACUUM');
+
+  expect(await sizes()).toEqual(filled);
+});
+
 it('tokens grow after an older dump is restored', async () => {
   const tokenAt = async (connection: string) => {
     const store = postgresStore({ ...TIMEOUTS, connection, createTable: false });
