@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { EXCLUSIVE, modeOf, SHARED } from '../../../lib/core/contract/index.js';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { clientFamilies, type ClientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { NEVER, newOwner, take } from '../../support/stores/requests.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -22,6 +22,47 @@ async function warningsOf(options: RedisStoreOptions): Promise<readonly string[]
   await store.close();
   return warnings;
 }
+
+async function recordWarningsOf(url: string): Promise<readonly string[]> {
+  const warnings: string[] = [];
+  const records = redisRecords({ url });
+  records.onWarning = (warning) => warnings.push(warning);
+  await records.open();
+  await records.close();
+  return warnings;
+}
+
+describe('a server without a replica', () => {
+  test('causes a warning for records, and none for locks, if it has only snapshots', async () => {
+    const { url } = await start('--save', '3600 1 300 100 60 10000');
+    expect(await recordWarningsOf(url)).toEqual([
+      expect.stringMatching(/neither an append-only file nor a replica, .* can run again\. Set appendonly yes/),
+    ]);
+    expect(await warningsOf({ url })).toEqual([]);
+  });
+
+  test('causes no warning with an append-only file, and keeps a record over a crash', async () => {
+    // Otherwise a write waits in memory while the disk is busy.
+    const server = await start('--appendonly', 'yes', '--appendfsync', 'always');
+    expect(await recordWarningsOf(server.url)).toEqual([]);
+    const [before, after] = [redisRecords({ url: server.url }), redisRecords({ url: server.url })];
+    try {
+      await before.open();
+      await before.acquire('payment', 'first', '', NEVER);
+      await before.complete('payment', 'first', 'shipped', NEVER);
+      await server.restart();
+      await after.open();
+      expect(await after.acquire('payment', 'second', '', NEVER)).toMatchObject({ response: 'shipped' });
+    } finally {
+      await Promise.all([before.close(), after.close()]);
+    }
+  });
+
+  test('causes no warning for records if the user may not run INFO', async () => {
+    const { url } = await start('--user', 'default', 'on', 'nopass', '~*', '&*', '+@all', '-info');
+    expect(await recordWarningsOf(url)).toEqual([]);
+  });
+});
 
 describe('a server with a memory limit', () => {
   test.each(['allkeys-lru', 'volatile-ttl'])('causes a warning with the eviction policy %s', async (policy) => {
@@ -70,6 +111,10 @@ describe('a master with a replica', () => {
     ]);
     expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);
     expect(await warningsOf({ url, waitReplicas: { count: 1, timeout: '2s' } })).toEqual([]);
+  });
+
+  test('causes no warning for records', async () => {
+    expect(await recordWarningsOf(master.url)).toEqual([]);
   });
 
   test('waits for the replica after every kind of grant and renewal', async () => {

@@ -99,7 +99,11 @@ export class RedisServer {
     const { connection } = this;
     const { keeps, probeName } = this.profile;
     const info = (section: string) => readInfo(connection, probeName, section);
-    const [memory, replication] = await Promise.all([info('memory'), info('replication')]);
+    const [memory, replication, persistence] = await Promise.all([
+      info('memory'),
+      info('replication'),
+      keeps === 'records' ? info('persistence') : '',
+    ]);
     const eviction = evictionWarning(memory, connection.address, keeps);
     const warnings = eviction === undefined ? [] : [eviction];
     const replicas = Number(infoField(replication, 'connected_slaves'));
@@ -108,6 +112,12 @@ export class RedisServer {
         `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
           'may lose a granted lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to accept ' +
           'this risk.',
+      );
+    }
+    if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {
+      warnings.push(
+        `redis at ${connection.address} has neither an append-only file nor a replica, so a crash of the server loses the latest ` +
+          'records, and a completed call can run again. Set appendonly yes, or keep records in your database.',
       );
     }
     return warnings;
