@@ -40,12 +40,18 @@ export const ON_PRIMARY = `~0 + ${IS_READ_ONLY} > 0`;
 export const TOKEN_ROWS = { floor: CLOCK, next: 'NULL' } as const;
 
 /**
+ * The prefix of a statement that changes the rows which a subquery has selected. With `sql_safe_updates`, MariaDB would
+ * refuse it, because the subquery's result has no key. MySQL accepts the statement, and ignores this comment.
+ */
+export const ALLOW_SUBQUERY = '/*M! SET STATEMENT sql_safe_updates = 0 FOR */';
+
+/**
  * Returns a statement that deletes up to `limit` rows that match `condition`, and skips those that another transaction
  * has locked. Without a limit, MySQL would merge the subquery into the DELETE, which waits for locked rows.
  */
 export function deleteUnlocked(table: string, primaryKey: string, condition: string, limit: string): string {
   return `
-    DELETE ${table} FROM (
+    ${ALLOW_SUBQUERY} DELETE ${table} FROM (
       SELECT ${primaryKey} FROM ${table} AS scanned WHERE ${condition} LIMIT ${limit} FOR UPDATE SKIP LOCKED
     ) AS unlocked STRAIGHT_JOIN ${table} FORCE INDEX (PRIMARY) ON ${table}.${primaryKey} = unlocked.${primaryKey}`;
 }

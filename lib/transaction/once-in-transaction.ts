@@ -309,17 +309,19 @@ const POSTGRES: RecordStatements = {
 };
 
 const mysqlExpiry = (ms: number): string => `UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND`;
+// MariaDB's mode EMPTY_STRING_IS_NULL turns an empty literal into NULL.
+const MYSQL_EMPTY = 'SPACE(0)';
 const MYSQL: RecordStatements = {
   // The row must not look expired while the callback runs: a clean-up would lock its index entry and wait for the row,
   // and so deadlock with the write.
   reserve: (table, id, key, ms) =>
     `INSERT INTO ${table} (id, record_key, result, expires_at)
-     VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), '', ${mysqlExpiry(ms)})
-     ON DUPLICATE KEY UPDATE result = IF(expires_at > UTC_TIMESTAMP(6), result, ''),
+     VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), ${MYSQL_EMPTY}, ${mysqlExpiry(ms)})
+     ON DUPLICATE KEY UPDATE result = IF(expires_at > UTC_TIMESTAMP(6), result, ${MYSQL_EMPTY}),
        expires_at = IF(expires_at > UTC_TIMESTAMP(6), expires_at, ${mysqlExpiry(ms)})`,
   // A locking read sees what was committed since the transaction's snapshot. The row exists: no gap is locked.
   read: (table, id) =>
-    `SELECT result FROM ${table} WHERE id = X'${id}' AND result <> '' AND expires_at > UTC_TIMESTAMP(6) FOR UPDATE`,
+    `SELECT result FROM ${table} WHERE id = X'${id}' AND result <> ${MYSQL_EMPTY} AND expires_at > UTC_TIMESTAMP(6) FOR UPDATE`,
   write: (table, id, result, ms) =>
     `UPDATE ${table} SET result = '${result}', expires_at = ${mysqlExpiry(ms)} WHERE id = X'${id}'`,
 };

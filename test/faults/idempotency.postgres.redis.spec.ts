@@ -25,10 +25,7 @@ test(
     // The number of retries depends on timing, and must not change the sequence of faults.
     const traffic = new SeededRandom(seed + 1);
     // Nothing that either server has confirmed may be lost by its restart.
-    const [postgres, redis] = await Promise.all([
-      PostgresServer.start({ synchronous_commit: 'on' }),
-      RedisServer.start({ persist: true }),
-    ]);
+    const [postgres, redis] = await Promise.all([PostgresServer.start(), RedisServer.start({ persist: true })]);
     const database = new pg.Pool({ connectionString: postgres.url });
     database.on('error', () => undefined);
     const workers: WorkerProcess<Commands>[] = [];

@@ -70,9 +70,20 @@ export class ReplicatedMysql implements ReplicatedServer {
     return `mysql://${USER}@127.0.0.1:${this.proxy.port}/test`;
   }
 
+  /** Waits until the replica has applied all writes so far. Rejects if its replication has ended with an error. */
+  async catchUp(): Promise<void> {
+    if (this.#replication !== 'running') return;
+    const { file, offset } = await asRoot(this.primary, binlogPosition);
+    await asRoot(this.standby, async (root) => {
+      const [row] = await rows(root, `SELECT ${SQL.waitFor}('${file}', ${offset}, ${CATCH_UP_SECONDS}) AS events`);
+      if (Number(row!['events'] ?? -1) >= 0) return;
+      throw new Error(`The replica did not catch up: ${JSON.stringify(await rows(root, 'SHOW REPLICA STATUS'))}`);
+    });
+  }
+
   async stopReplication(): Promise<void> {
     await this.#ensureReplica();
-    await this.#catchUp();
+    await this.catchUp();
     await execute(this.standby, 'STOP REPLICA');
     this.#replication = 'stopped';
   }
@@ -80,7 +91,7 @@ export class ReplicatedMysql implements ReplicatedServer {
   async switchover(): Promise<void> {
     await this.#ensureReplica();
     await demote(this.primary);
-    await this.#catchUp();
+    await this.catchUp();
     await this.#promote();
   }
 
@@ -112,16 +123,6 @@ export class ReplicatedMysql implements ReplicatedServer {
       }),
     );
     this.#replication = 'running';
-  }
-
-  async #catchUp(): Promise<void> {
-    if (this.#replication !== 'running') return;
-    const { file, offset } = await asRoot(this.primary, binlogPosition);
-    await asRoot(this.standby, async (root) => {
-      const [row] = await rows(root, `SELECT ${SQL.waitFor}('${file}', ${offset}, ${CATCH_UP_SECONDS}) AS events`);
-      if (Number(row!['events'] ?? -1) >= 0) return;
-      throw new Error(`The replica did not catch up: ${JSON.stringify(await rows(root, 'SHOW REPLICA STATUS'))}`);
-    });
   }
 
   async #promote(): Promise<void> {

@@ -4,8 +4,6 @@ import type { ReplicatedServer } from './replicated-server.js';
 import { TcpProxy } from './tcp-proxy.js';
 
 const SETTINGS = {
-  // Only flushed WAL is streamed.
-  synchronous_commit: 'on',
   wal_keep_size: '256MB',
   wal_retrieve_retry_interval: '100ms',
 };

@@ -20,8 +20,7 @@ const starters: Record<string, () => Promise<{ readonly url: string; stop(): Pro
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     };
   },
-  postgres: () =>
-    PostgresServer.start(durable ? { fsync: 'on', synchronous_commit: 'on', full_page_writes: 'on' } : {}),
+  postgres: () => PostgresServer.start(durable ? { fsync: 'on', full_page_writes: 'on' } : {}),
   mysql: () =>
     MysqlServer.start(durable ? { args: ['--innodb-flush-log-at-trx-commit=1', '--innodb-flush-method=fsync'] } : {}),
   mongodb: () => MongodbServer.start(),

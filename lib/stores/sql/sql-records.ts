@@ -109,8 +109,13 @@ export class SqlRecords implements RecordStore {
 
   async #open(): Promise<RecordStatements> {
     const statements = this.statementsOf((await this.#runner.setUp()).lock);
-    // No key is empty. Unlike the checks, this fails on a read-only server even for a privileged user.
-    await this.#runner.run({ priority: 'call' }, statements.release, { id: keyHash(''), owner: '' });
+    // These match nothing. Unlike the checks, they fail on a read-only server even for a privileged user, and under a
+    // setting that forbids them.
+    const nothing = { id: keyHash(''), owner: '', ttl: 0, limit: 0 };
+    for (const statement of [statements.release, statements.extend, statements.sweep]) {
+      await this.#runner.run({ priority: 'call' }, statement, nothing);
+    }
+    this.#runner.warnings.forEach(this.#warn);
     return statements;
   }
 

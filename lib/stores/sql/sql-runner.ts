@@ -3,7 +3,7 @@ import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
-import type { SqlServer } from './sql-server.js';
+import type { Location, SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
 
 /** How often a call is repeated on another connection after a read-only server has refused it. */
@@ -16,6 +16,8 @@ const MAX_ATTEMPTS = 20;
  * It sets up their tables, and restores them with a warning if they are dropped later.
  */
 export class SqlRunner {
+  /** The problems in the server's settings that {@link setUp} has found. */
+  warnings: readonly string[] = [];
   /** The tables, once they have been verified. */
   #verified: TableUser | undefined;
   #repairing: Promise<void> | undefined;
@@ -100,11 +102,24 @@ export class SqlRunner {
     const connection = await server.pool.connect(connectTimeout);
     try {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
-      const { schema, role } = await server.locate(run, { callSite, set });
+      const { schema, role, lossySetting } = await server.locate(run, { callSite, set });
+      this.warnings = lossySetting ? [this.#crashWarning(lossySetting)] : [];
       return { callSite, set: { ...set, schema }, role };
+    } catch (error) {
+      // The next attempt needs a new connection, because the address may lead to another server by then.
+      connection.destroy();
+      throw error;
     } finally {
       connection.release();
     }
+  }
+
+  #crashWarning({ setting, fix }: NonNullable<Location['lossySetting']>): string {
+    const { server, feature } = this;
+    return (
+      `${server.name} at ${server.pool.address} has ${setting}, so a crash of the server loses the latest ${feature}, ` +
+      `and ${feature === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. ${fix}.`
+    );
   }
 
   #ensureTables(user: TableUser): Promise<void> {

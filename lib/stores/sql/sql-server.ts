@@ -13,7 +13,7 @@ export interface SqlServer {
   /** Absent if waiters can only poll. */
   readonly listener?: SqlListener | undefined;
   readonly ddl: ServerDdl;
-  /** Finds the schema of the tables. Rejects if the server is unsuitable. */
+  /** Finds the schema of the tables, and checks the server's settings. Rejects if the server is unsuitable. */
   locate(run: RunSql, user: TableUser): Promise<Location>;
   /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
   isConflict(error: unknown): boolean;
@@ -21,11 +21,13 @@ export interface SqlServer {
   toLockError(error: unknown, address: string): LockError;
 }
 
-/** Where the tables are, and who uses them. */
+/** Where the tables are, who uses them, and whether their writes are durable. */
 export interface Location {
   /** The PostgreSQL schema or the MySQL database. */
   readonly schema: string;
   readonly role: string;
+  /** A setting under which a crash of the server undoes recent commits, and the change that prevents it. */
+  readonly lossySetting?: { readonly setting: string; readonly fix: string } | undefined;
 }
 
 /** Receives the notifications that wake waiters. */

@@ -19,6 +19,7 @@ import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/i
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { ReplicatedPostgres } from '../../../tools/servers/replicated-postgres.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
@@ -294,8 +295,8 @@ describe('half-open pooled connections', () => {
   });
 
   test.each(['own', 'supplied'])('do not use up its %s pool if they never finish connecting', async (source) => {
-    const config = { connectionString: cluster.url, max: 2, idleTimeoutMillis: 1 };
-    const options = source === 'own' ? { connection: config } : { pool: userPool(config), maxConnections: 2 };
+    const config = { connectionString: cluster.url, max: 1, idleTimeoutMillis: 1 };
+    const options = source === 'own' ? { connection: config } : { pool: userPool(config), maxConnections: 1 };
     const store = await open({ ...options, table: newName(), connectTimeout: 4_000 });
     const replies = (): Promise<boolean> =>
       store.inspect('key').then(
@@ -306,7 +307,7 @@ describe('half-open pooled connections', () => {
     const { accepted } = cluster.proxy;
     cluster.proxy.blackHole();
     const stuck = Promise.all([replies(), replies()]);
-    await until(() => cluster.proxy.accepted >= accepted + 2);
+    await until(() => cluster.proxy.accepted > accepted);
     cluster.proxy.halfOpen();
     cluster.proxy.heal();
     await stuck;
@@ -372,6 +373,25 @@ test('onceInTransaction() on a standby advises connecting to the primary', async
     code: LockErrorCode.Unavailable,
     detail: expect.stringContaining('connect to the primary'),
   });
+});
+
+test.each([
+  ['locks', postgresStore],
+  ['records', postgresRecords],
+])('a start-up of the %s that has reached a standby follows the address to the primary', async (_, create) => {
+  const standby = await cluster.primary.startReplica();
+  const address = await TcpProxy.start(standby.port);
+  const store = create({ ...TIMEOUTS, connection: `postgres://postgres@127.0.0.1:${address.port}`, table: newName() });
+  cleanUps.push(
+    () => standby.stop(),
+    () => address.stop(),
+    () => store.close(),
+  );
+  await expect(store.open()).rejects.toThrow('connect to the primary');
+
+  address.pointAt(cluster.primary.port);
+
+  await expect(store.open()).resolves.toBeUndefined();
 });
 
 describe('a server older than PostgreSQL 12', () => {

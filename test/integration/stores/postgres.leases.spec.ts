@@ -349,7 +349,7 @@ test('a connection to a read-only server is not reused', async () => {
 });
 
 test('a commit that completes after its call has timed out holds no key, exclusive or shared', async () => {
-  const server = await PostgresServer.start({ synchronous_commit: 'on' });
+  const server = await PostgresServer.start();
   cleanUps.push(() => server.stop());
   const commandTimeout = 1_500;
   const locks = await engine({ connection: server.url, commandTimeout });

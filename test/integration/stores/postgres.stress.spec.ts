@@ -26,7 +26,7 @@ import {
 } from './sql-stress.js';
 
 // Only the sessions of the role `replicated` wait for the standby, which does not exist.
-const server = await PostgresServer.start({ synchronous_standby_names: 'absent' });
+const server = await PostgresServer.start({ synchronous_standby_names: 'absent', synchronous_commit: 'local' });
 const admin = new pg.Client({ connectionString: server.url });
 const urlOf = (port: number, role = 'locker'): string => `postgres://${role}@127.0.0.1:${port}/postgres`;
 const connection = urlOf(server.port);

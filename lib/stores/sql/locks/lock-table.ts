@@ -77,7 +77,16 @@ export interface Swap {
 /** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
 export interface LockTable extends Pick<
   LockStore,
-  'name' | 'guarantees' | 'description' | 'onWarning' | 'open' | 'abandon' | 'inspect' | 'forceRelease' | 'close'
+  | 'name'
+  | 'guarantees'
+  | 'description'
+  | 'warnings'
+  | 'onWarning'
+  | 'open'
+  | 'abandon'
+  | 'inspect'
+  | 'forceRelease'
+  | 'close'
 > {
   /**
    * Makes the first attempt of an owner. An owner that already holds the key is granted it again.

@@ -96,6 +96,10 @@ export class ServerTable implements LockTable {
     this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal, (warning) => this.onWarning?.(warning));
   }
 
+  get warnings(): readonly string[] {
+    return this.#runner.warnings;
+  }
+
   open(): Promise<void> {
     return this.#lifecycle.open();
   }
@@ -255,8 +259,7 @@ export class ServerTable implements LockTable {
 
   async #open(): Promise<Opened> {
     const dialect = this.options.dialectOf(await this.#runner.setUp());
-    // The result is not needed: the statement fails on a read-only server.
-    await this.#runner.run({ priority: 'call' }, dialect.statements.readState, { id: keyHash(''), owner: '' });
+    await this.#runner.use({ priority: 'call' }, (run) => rehearse(run, dialect));
     return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
@@ -340,6 +343,20 @@ export class ServerTable implements LockTable {
       },
     });
   }
+}
+
+/**
+ * Sends a read, a renewal and a sweep that match nothing, so that a read-only server, or a setting that forbids one of
+ * them, fails the start-up. Later, it would cost the holders their locks.
+ */
+async function rehearse(run: RunSql, dialect: LockDialect): Promise<void> {
+  const { readState, sweepLocks, sweepTickets } = dialect.statements;
+  // No key has these ids. For a single missing row, MariaDB would end the renewal before it has checked it.
+  const leases = [Buffer.alloc(32), LAST_ID].map((id) => ({ key: '', id, owner: '', ttl: 0 }));
+  const nothing = { after: BEFORE_FIRST_ID, last: LAST_ID, limit: 0 };
+  await run(readState.text, parameters(readState, { id: LAST_ID, owner: '' }));
+  await dialect.renew(run, leases);
+  for (const sweep of [sweepLocks, sweepTickets]) await run(sweep.text, parameters(sweep, nothing));
 }
 
 function hashedAcquisition({ key, owner, label, ttl }: Acquisition): HashedAcquisition {

@@ -70,6 +70,10 @@ export class SqlStore implements LockStore {
     this.#sweeper = new Sweeper(() => table.sweep(), warn);
   }
 
+  get warnings(): readonly string[] {
+    return this.table.warnings ?? [];
+  }
+
   async open(): Promise<void> {
     await this.table.open();
     this.#sweeper.maybeSweep();

@@ -10,7 +10,7 @@ import { socketOf } from './mysql2-internals.js';
 // Server status flags. mysql2 exposes them for every reply except a result set.
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
-const QUERY = /^\s*SELECT\b/;
+const QUERY = /^\s*(SELECT|SHOW)\b/;
 const PLAIN_TEXT = /^[\w.-]*$/;
 
 /** A connection that is checked out of a mysql2 pool. */

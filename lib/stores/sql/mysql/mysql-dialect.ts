@@ -1,4 +1,5 @@
 import {
+  ALLOW_SUBQUERY,
   CLOCK,
   deleteUnlocked,
   EPOCH,
@@ -89,7 +90,7 @@ export class MysqlDialect implements LockDialect {
     // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were
     // skipped.
     const { changes, insertId: expiry } = await run(
-      `UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
+      `${ALLOW_SUBQUERY} UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
         // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
         `LIMIT ${leases.length} FOR UPDATE SKIP LOCKED) AS unlocked ` +
         `STRAIGHT_JOIN ${table} AS held FORCE INDEX (PRIMARY) ON held.id = unlocked.id ` +

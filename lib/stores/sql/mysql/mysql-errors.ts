@@ -6,8 +6,8 @@ const CONFLICTS = new Set([1213, 1205, 1020]);
 
 // A retry cannot succeed until the configuration or the privileges change.
 const PERMANENT = new Set([
-  1044, 1045, 1046, 1049, 1054, 1064, 1103, 1142, 1143, 1146, 1227, 1251, 1290, 1364, 1406, 1524, 1698, 1820, 1862,
-  3118, 3159, 4151,
+  1044, 1045, 1046, 1049, 1054, 1064, 1103, 1104, 1142, 1143, 1146, 1175, 1227, 1251, 1290, 1364, 1406, 1524, 1698,
+  1820, 1862, 3118, 3159, 4151,
 ]);
 // Not HANDSHAKE_SSL_ERROR: mysql2 also reports it for a connection that drops during the TLS handshake.
 const PERMANENT_CODES = new Set([

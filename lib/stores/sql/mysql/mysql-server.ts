@@ -10,6 +10,8 @@ import { MysqlClientPool } from './mysql-pool.js';
 // Parameter markers, and whitespace that `statement()` would collapse.
 const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
+const UNWRITTEN_LOG = { setting: 'innodb_flush_log_at_trx_commit = 0', fix: 'Set it to 1' };
+
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly pool: MysqlClientPool } {
   const pool = new MysqlClientPool(settings);
@@ -23,8 +25,13 @@ export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly poo
       await run('DO 0', []);
       const { rows } = await run('SELECT VERSION() AS version, CURRENT_USER() AS account', []);
       requireSupportedVersion(readText(rows[0]?.['version'], 'version'), settings.address, callSite);
-      const schema = await findDatabase(run, pool.database, callSite);
-      return { schema, role: readText(rows[0]?.['account'], 'account') };
+      const variables = await readVariables(run);
+      requireSupportedSettings(variables, settings.address, callSite);
+      return {
+        schema: await findDatabase(run, pool.database, callSite),
+        role: readText(rows[0]?.['account'], 'account'),
+        lossySetting: variables.get('innodb_flush_log_at_trx_commit') === '0' ? UNWRITTEN_LOG : undefined,
+      };
     },
     isConflict,
     toLockError,
@@ -45,6 +52,33 @@ export function requireSupportedVersion(version: string, address: string, callSi
     `${callSite}: the server at ${address} has version ${version}, which lacks SELECT … FOR UPDATE SKIP LOCKED. ` +
       `Upgrade to ${product} ${minMajor}.${minMinor} or later, or use another store.`,
   );
+}
+
+/** Reads the settings of the session by name. Unlike `@@name`, SHOW does not fail for one that the server lacks. */
+async function readVariables(run: RunSql): Promise<ReadonlyMap<string, string>> {
+  const { rows } = await run(
+    'SHOW SESSION VARIABLES WHERE Variable_name IN ' +
+      "('log_bin', 'binlog_format', 'sql_mode', 'innodb_flush_log_at_trx_commit')",
+    [],
+  );
+  return new Map(rows.map((row) => [readText(row['Variable_name'], 'name'), readText(row['Value'], 'value')]));
+}
+
+/** @throws LockOptionsError for a setting that no statement of the start-up would reveal */
+function requireSupportedSettings(variables: ReadonlyMap<string, string>, address: string, callSite: string): void {
+  // A replica would evaluate `ON_PRIMARY` again.
+  if (variables.get('log_bin') === 'ON' && variables.get('binlog_format') === 'STATEMENT') {
+    throw new LockOptionsError(
+      `${callSite}: the server at ${address} has binlog_format = STATEMENT. The statements of the store fail on a ` +
+        'read-only replica, which would stop its replication. Set binlog_format to ROW or MIXED, or use another store.',
+    );
+  }
+  if (variables.get('sql_mode')?.includes('EMPTY_STRING_IS_NULL')) {
+    throw new LockOptionsError(
+      `${callSite}: the sql_mode at ${address} has EMPTY_STRING_IS_NULL, but the store writes empty strings. ` +
+        'Remove that mode, on the server or in a connection listener of the pool.',
+    );
+  }
 }
 
 /**

@@ -14,6 +14,11 @@ import { PostgresClientPool } from './postgres-pool.js';
 
 const MIN_MAJOR_VERSION = 12;
 
+const ASYNCHRONOUS_COMMIT = {
+  setting: 'synchronous_commit = off',
+  fix: 'Set it to on, for the server or for the role with which the store connects',
+};
+
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function postgresServer(settings: PostgresSettings): SqlServer {
   const pool = new PostgresClientPool(settings);
@@ -40,9 +45,13 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   const { address } = settings;
   await requireSupportedVersion(run, address);
   const { rows } = await run(schemaQuery(settings, user), []);
-  const { schema, role, read_only: readOnly } = rows[0] ?? {};
+  const { schema, role, read_only: readOnly, synchronous_commit: synchronousCommit } = rows[0] ?? {};
   if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
-  return { schema: settings.schema ?? usableSchema(schema, address, user.callSite), role: readText(role, 'role') };
+  return {
+    schema: settings.schema ?? usableSchema(schema, address, user.callSite),
+    role: readText(role, 'role'),
+    lossySetting: synchronousCommit === 'off' ? ASYNCHRONOUS_COMMIT : undefined,
+  };
 }
 
 // The local set_config() lasts only for this statement, so no transaction is needed. CASE fixes the order of
@@ -53,6 +62,7 @@ function schemaQuery({ source }: PostgresSettings, { set }: TableUser): string {
   const relation = postgresDdl.quote({}, feature === 'locks' ? tables.fence : tables.lock);
   const path = hasConnectHook(source) ? 'setting' : 'reset_val';
   return `SELECT current_setting('transaction_read_only') AS read_only, current_user::text AS role,
+      current_setting('synchronous_commit') AS synchronous_commit,
       CASE WHEN set_config('search_path', ${path}, true) IS NOT NULL THEN COALESCE(
         (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE pg_class.oid = to_regclass('${relation}')),
