@@ -67,7 +67,7 @@ it.each([
     await admin.query(`KILL ${String(id)}`).catch(() => undefined);
   const [before, since] = [await countConnections(), performance.now()];
 
-  const errors = await Promise.all(await underLoad(calls, 3_000));
+  const errors = await (await underLoad(calls, 3_000)).errors;
 
   expect((await countConnections()) - before).toBeLessThan(16 + (6 * (performance.now() - since)) / 1_000);
   expect(errors.at(-1)).toContain(reason);

@@ -64,9 +64,9 @@ it('shuts down while a new connection waits in PgBouncer', async () => {
   const pooler = await startPooler();
   const { address, stores, calls } = await startBehind(pooler);
   await occupy(pooler);
-  const outcomes = await underLoad(calls, 1_500);
+  const { errors } = await underLoad(calls, 1_500);
 
-  await within(Promise.all([...stores.map((store) => store.close()), ...outcomes]), 10_000, 'the shutdown');
+  await within(Promise.all([...stores.map((store) => store.close()), errors]), 10_000, 'the shutdown');
 
   await until(() => address.connections === 0);
 });
@@ -78,7 +78,7 @@ it('backs off from a PgBouncer that accepts logins but cannot reach its server, 
   network.cut();
   const [before, since] = [address.accepted, performance.now()];
 
-  const errors = await Promise.all(await underLoad(calls, 3_000));
+  const errors = await (await underLoad(calls, 3_000)).errors;
 
   expect(address.accepted - before).toBeLessThan(25 + (6 * (performance.now() - since)) / 1_000);
   expect(errors.at(-1)).toMatch(/server login has been failing|cannot connect to server/);

@@ -170,15 +170,15 @@ export async function expectExitDuringStall(server: TestServer, connection: stri
   expect(await within(exited, 20_000, 'the exit')).toEqual([0, null]);
 }
 
-/** Starts one of each of `calls` every 50 ms for `duration` ms, and returns promises of their errors. */
-export async function underLoad(calls: readonly Call[], duration: number): Promise<Promise<unknown>[]> {
+/** Starts one of each of `calls` every 50 ms for `duration` ms, and returns a promise of their errors. */
+export async function underLoad(calls: readonly Call[], duration: number): Promise<{ errors: Promise<unknown[]> }> {
   const outcomes: Promise<unknown>[] = [];
   const arrivals = setInterval(() => {
     for (const call of calls) outcomes.push(call(ownerToken()).then(() => undefined, detailOf));
   }, 50);
   await elapse(duration);
   clearInterval(arrivals);
-  return outcomes;
+  return { errors: Promise.all(outcomes) };
 }
 
 /** Resolves when each of `calls` has succeeded. */

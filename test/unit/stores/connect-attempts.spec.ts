@@ -6,7 +6,7 @@ import { detailOf } from '../../../lib/core/errors/index.js';
 import type { Priority } from '../../../lib/stores/sql/pool/connection-slots.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { elapse } from '../../support/time.js';
-import { useVirtualTime } from '../../support/virtual-time.js';
+import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 
@@ -27,6 +27,8 @@ class Setup {
   state: State = 'healthy';
   loginTime = 20;
   maxConnections = Infinity;
+  /** How long the server takes to refuse a connection above its limit. */
+  refusalTime = ROUND_TRIP;
   /** The times at which the server has received a connection. */
   readonly connects: number[] = [];
   /** The connections that the client has not closed. */
@@ -55,13 +57,13 @@ class Setup {
     return Promise.all(Array.from({ length: size }, () => this.call()));
   }
 
-  /** Starts a call every `interval` ms, and returns promises of their outcomes. */
-  async load(duration: number, interval = 50): Promise<Promise<string>[]> {
+  /** Starts a call every `interval` ms, and returns a promise of their outcomes. */
+  async load(duration: number, interval = 50): Promise<{ outcomes: Promise<string[]> }> {
     const calls: Promise<string>[] = [];
     const arrivals = setInterval(() => calls.push(this.call()), interval);
     await elapse(duration);
     clearInterval(arrivals);
-    return calls;
+    return { outcomes: Promise.all(calls) };
   }
 }
 
@@ -80,7 +82,7 @@ function clientOf(server: Setup) {
       const fail = (message: string) => () => this.end(() => done(new Error(message)));
       if (server.state === 'silent') setTimeout(fail('timeout expired'), this.options.connectionTimeoutMillis);
       else if (server.state === 'refusing') setTimeout(fail('the password is wrong'), ROUND_TRIP);
-      else if (server.open > server.maxConnections) setTimeout(fail('too many clients'), ROUND_TRIP);
+      else if (server.open > server.maxConnections) setTimeout(fail('too many clients'), server.refusalTime);
       else setTimeout(done, server.loginTime);
     }
 
@@ -136,7 +138,7 @@ it('leaves a pooler about as many abandoned connections as the pool has, in a st
   const server = new Setup(10);
   server.state = 'queueing';
 
-  const outcomes = await Promise.all(await server.load(120_000, 500));
+  const outcomes = await (await server.load(120_000, 500)).outcomes;
 
   expect(server.connects.length).toBeLessThanOrEqual(13);
   expect(outcomes.filter((outcome) => !/no connection to|did not reply/.test(outcome))).toEqual([]);
@@ -171,7 +173,7 @@ it.each([
   const server = new Setup();
   server.state = state;
 
-  const outcomes = await Promise.all(await server.load(10_000, 20));
+  const outcomes = await (await server.load(10_000, 20)).outcomes;
 
   expect(new Set(outcomes)).toEqual(new Set([reason]));
   expect(server.connects.length).toBeLessThan(35);
@@ -233,12 +235,57 @@ it('does not make the first callers of a slow server wait for a second login', a
   expect(performance.now() - start).toBeLessThan(3_100);
 });
 
-it('opens connections side by side while the server replies', async () => {
+it.each(['healthy', 'refusing'] as const)('opens connections side by side once a %s server replies', async (state) => {
   const server = new Setup();
+  server.state = state;
+  await server.call();
+  server.state = 'healthy';
   server.loginTime = 500;
 
-  await Promise.all([server.burst(1_000), elapse(600).then(() => expect(server.connects).toHaveLength(10))]);
+  await Promise.all([server.burst(1_000), elapse(600).then(() => expect(server.open).toBe(10))]);
 });
+
+it('opens one connection at a time after a login has timed out, although the others work', async () => {
+  const server = new Setup();
+  await server.call();
+  server.maxConnections = 1;
+  server.refusalTime = CONNECT_TIMEOUT;
+
+  const outcomes = await server.burst(4_000);
+
+  expect(new Set(outcomes)).toEqual(new Set(['ok']));
+  // The pool, and then one for each timeout in 20 s.
+  expect(server.connects.length).toBeLessThanOrEqual(10 + 5);
+});
+
+it('does not fail a waiting caller because a spare connection has broken since it was opened', async () => {
+  const server = new Setup();
+  await expect(server.pool.connect(1)).rejects.toThrow('no connection');
+  await elapse(100);
+  server.state = 'closing';
+  const calls = server.burst(2);
+  await elapse(10);
+  server.state = 'healthy';
+
+  expect(await calls).toEqual(['the connection was reset', 'ok']);
+});
+
+it(
+  'keeps the process alive for a waiting caller, because no socket does so during a backoff',
+  inRealTime(async () => {
+    const { pool } = new Setup(1);
+    const timers = () => process.getActiveResourcesInfo().filter((type) => type === 'Timeout').length;
+    const first = await pool.connect(20_000);
+    const before = timers();
+
+    const second = pool.connect(20_000);
+
+    expect(timers()).toBe(before + 1);
+    first.release();
+    (await second).release();
+    await pool.close();
+  }),
+);
 
 it('opens no connection that no caller waits for', async () => {
   const server = new Setup();
