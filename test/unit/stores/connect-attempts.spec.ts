@@ -18,9 +18,10 @@ const ROUND_TRIP = 5;
  * - `silent`: replies to nothing, not even later, like a server that has lost its address.
  * - `queueing`: accepts logins, and replies to no statement.
  * - `blocked`: replies to no write, as if its table were locked.
+ * - `orphaned`: accepts logins, and fails every statement, like a pooler without a server.
  * - `closing`: closes the connection at a write.
  */
-type State = 'healthy' | 'silent' | 'queueing' | 'blocked' | 'closing' | 'refusing' | 'read-only';
+type State = 'healthy' | 'silent' | 'queueing' | 'blocked' | 'orphaned' | 'closing' | 'refusing' | 'read-only';
 
 /** A model of a server, and the store's pool on pg's own pool class. */
 class Setup {
@@ -35,17 +36,21 @@ class Setup {
   open = 0;
   readonly pool: PostgresClientPool;
 
-  constructor(poolSize = 10, options: pg.PoolConfig = {}) {
+  constructor(
+    poolSize = 10,
+    options: pg.PoolConfig = {},
+    private readonly connectTimeout = CONNECT_TIMEOUT,
+  ) {
     const template = new pg.Pool({ idleTimeoutMillis: 0, ...options, Client: clientOf(this) as never });
-    const source = { config: { max: poolSize, connectionTimeoutMillis: CONNECT_TIMEOUT + 100 }, template };
-    const timeouts = { connectTimeout: CONNECT_TIMEOUT, commandTimeout: COMMAND_TIMEOUT };
+    const source = { config: { max: poolSize, connectionTimeoutMillis: connectTimeout + 100 }, template };
+    const timeouts = { connectTimeout, commandTimeout: COMMAND_TIMEOUT };
     this.pool = new PostgresClientPool({ source, address: 'db:5432', poolSize, ...timeouts });
   }
 
   /** Runs one statement, and returns `ok` or its error. */
   async call(priority: Priority = 'call'): Promise<string> {
     try {
-      const connection = await this.pool.connect(CONNECT_TIMEOUT, { priority });
+      const connection = await this.pool.connect(this.connectTimeout, { priority });
       await connection.query('INSERT', [], COMMAND_TIMEOUT).finally(() => connection.release());
       return 'ok';
     } catch (error) {
@@ -88,6 +93,10 @@ function clientOf(server: Setup) {
 
     query({ text }: { text: string }, done: (error: unknown, reply?: unknown) => void): void {
       if (server.state === 'silent' || server.state === 'queueing') return;
+      if (server.state === 'orphaned') {
+        setTimeout(() => done(Object.assign(new Error('no server'), { severity: 'FATAL' })), ROUND_TRIP);
+        return;
+      }
       if (server.state === 'blocked' && text === 'INSERT') return;
       if (server.state === 'closing' && text === 'INSERT') {
         setTimeout(() => done(new Error('the connection was reset')), ROUND_TRIP);
@@ -145,7 +154,7 @@ it('leaves a pooler about as many abandoned connections as the pool has, in a st
 
   const start = performance.now();
   await server.pool.close();
-  expect(performance.now() - start).toBeLessThan(2 * COMMAND_TIMEOUT + 100);
+  expect(performance.now() - start).toBeLessThan(100);
   expect(server.open).toBe(0);
 });
 
@@ -169,7 +178,8 @@ it.each([
   ['refusing', 'the password is wrong'],
   ['read-only', 'read-only transaction'],
   ['closing', 'the connection was reset'],
-] as const)('backs off from a %s server, and tells every caller why', async (state, reason) => {
+  ['orphaned', 'no server'],
+] as const)('backs off from a server that is %s, and tells every caller why', async (state, reason) => {
   const server = new Setup();
   server.state = state;
 
@@ -202,6 +212,62 @@ it('does not fail a caller because the statement of another has timed out', asyn
   server.state = 'healthy';
 
   expect(await calls).toEqual([expect.stringContaining('did not reply'), 'ok']);
+});
+
+it.each(['silent', 'refusing'] as const)(
+  'does not fail a renewal, which is retried only seconds later, for an attempt on a %s server that has recovered',
+  async (state) => {
+    const server = new Setup();
+    server.state = state;
+    const call = server.call();
+    await elapse(state === 'silent' ? 3_000 : 1);
+    server.state = 'healthy';
+
+    expect(await server.call('renewal')).toBe('ok');
+    expect(await call).not.toBe('ok');
+  },
+);
+
+it('tells a renewal that has timed out why the attempts have failed', async () => {
+  const server = new Setup();
+  server.state = 'refusing';
+
+  expect(await server.call('renewal')).toBe(
+    'no connection to PostgreSQL at db:5432 within 4000 ms: the password is wrong',
+  );
+
+  server.state = 'healthy';
+  expect(await server.call()).toBe('ok');
+  server.state = 'silent';
+  await server.call();
+  expect(await server.call('renewal')).not.toContain('password');
+});
+
+it('recovers within 5 s although the connect timeout is longer', async () => {
+  const server = new Setup(10, {}, 30_000);
+  server.state = 'silent';
+  const call = server.call();
+  await elapse(100);
+  server.state = 'healthy';
+  const start = performance.now();
+
+  expect(await call).toBe('ok');
+
+  expect(performance.now() - start).toBeLessThan(5_000);
+});
+
+it('does not take statements that fail at once for the queue of a pooler', async () => {
+  const server = new Setup();
+  server.state = 'orphaned';
+  await (
+    await server.load(10_000)
+  ).outcomes;
+  server.state = 'queueing';
+  await server.call();
+  server.state = 'healthy';
+  await elapse(COMMAND_TIMEOUT);
+
+  expect(await server.call()).toBe('ok');
 });
 
 it('serves all callers with the connections that it has, while the server refuses more', async () => {

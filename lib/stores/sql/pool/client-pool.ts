@@ -1,10 +1,10 @@
 import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
 import { Deadline, within } from '../../../core/deadline.js';
-import { LockStoreError } from '../../../core/errors/index.js';
+import { detailOf, LockStoreError } from '../../../core/errors/index.js';
 import { inBackground } from '../../../utils/async-context.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
-import { ConnectAttempts } from './connect-attempts.js';
+import { ConnectAttempts, OVERDUE_MS } from './connect-attempts.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import {
@@ -74,8 +74,10 @@ export abstract class ClientPool<
     onUnreachable: () => this.#closed && this.#reaper.stop(),
   });
   readonly #attempts = new ConnectAttempts(() => this.#grow());
-  /** The number of consecutive new connections that could not be prepared. */
+  /** The number of consecutive new connections that have timed out after their login. */
   #abandoned = 0;
+  /** Why the last new connection has failed, unless one has opened since. */
+  #lastFailure: unknown;
   /** The new clients that are on their way to a waiting caller. */
   readonly #untried = new WeakSet<Client>();
   /** The connections that are checked out, and have not failed. */
@@ -105,7 +107,7 @@ export abstract class ClientPool<
       onShortage: () => this.#grow(),
       timeoutError: (timeout) => {
         const isConnecting = this.#attempts.inFlight > 0 || this.#attempts.isFailing;
-        return isConnecting ? this.#timeoutError(timeout) : this.#exhaustedError(timeout);
+        return isConnecting ? this.#timeoutError(timeout, this.#lastFailure) : this.#exhaustedError(timeout);
       },
     });
   }
@@ -170,11 +172,13 @@ export abstract class ClientPool<
   async close(): Promise<void> {
     this.#closed = true;
     this.#slots.rejectWaiters(this.#closedError(), 'termination');
+    // The reaper may need a connection that is being prepared. Nobody else does.
+    if (this.#terminations.size === 0) this.#destroyUnidentified();
     // A statement in flight may yet time out, and its session would outlive the process.
     await within(this.#inUse.idle(), 2 * this.#limits.commandTimeout, 'closing').catch(() => undefined);
     this.#reaper.stop();
     this.#slots.rejectWaiters(this.#closedError());
-    for (const connection of this.#lent) if (!connection.isIdentified) connection.destroy();
+    this.#destroyUnidentified();
     for (const checkout of this.#checkouts) this.#giveUp(checkout, this.#closedError());
     const pool = await this.#creating?.catch(() => undefined);
     if (pool) await this.end(pool);
@@ -207,6 +211,10 @@ export abstract class ClientPool<
 
   #isClosed(): boolean {
     return this.#closed;
+  }
+
+  #destroyUnidentified(): void {
+    for (const connection of this.#lent) if (!connection.isIdentified) connection.destroy();
   }
 
   #ensurePool(): Promise<Pool> {
@@ -253,19 +261,20 @@ export abstract class ClientPool<
     let connection: Connection | undefined;
     // A login is no sign of life for the callers that wait: their statements may still time out.
     const onReleased = (): void => this.#slots.free(priority, false, connection !== undefined);
-    this.#attempts.start();
+    const patience = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
+    const endAttempt = this.#attempts.start(patience + OVERDUE_MS);
     try {
       connection = await this.#checkOut({ ...this.#lender(priority), onReleased }, connectTimeout);
-      const minimum = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
-      const timeout = Math.max(end - performance.now(), commandTimeout, minimum);
+      const timeout = Math.max(end - performance.now(), commandTimeout, patience);
       if (!connection.isIdentified) await this.#prepare(connection, timeout);
     } catch (error) {
-      if (connection) this.#abandoned += 1;
+      if (connection && isTimeout(error)) this.#abandoned += 1;
       this.#failWaiters(error);
     }
-    this.#attempts.end();
+    endAttempt();
     if (connection?.isEnded === false) {
       this.#abandoned = 0;
+      this.#lastFailure = undefined;
       if (this.#slots.demand > 0) this.#untried.add(connection.client);
       connection.release();
     } else {
@@ -277,10 +286,14 @@ export abstract class ClientPool<
   /**
    * Passes the failure of a new connection to the callers that wait, unless a connection in use may yet serve them, as
    * when the server has reached its limit of connections.
+   *
+   * Renewals wait for the next attempt. This one may predate the server's recovery, and a renewal that fails is retried
+   * only after a sixth of its `ttl`.
    */
   #failWaiters(error: unknown): void {
+    this.#lastFailure = isTimeout(error) ? undefined : error;
     for (const connection of this.#lent) if (connection.isBusy) return;
-    this.#slots.rejectWaiters(error);
+    this.#slots.rejectWaiters(error, 'renewal');
   }
 
   /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
@@ -323,7 +336,7 @@ export abstract class ClientPool<
       onFailure: (cause) => {
         this.#lent.delete(connection);
         // Not after a timeout, whose cause may be the row of one key.
-        if (isFirstUse && !(cause instanceof LockStoreError)) this.#failWaiters(cause);
+        if (isFirstUse && !isTimeout(cause)) this.#failWaiters(cause);
         lender.onFailure(cause);
       },
       onReleased: (hasReplied) => {
@@ -372,7 +385,7 @@ export abstract class ClientPool<
     } catch (error) {
       if (connection.isEnded) {
         // After a broken socket, the callers wait for another connection.
-        if (error instanceof LockStoreError) throw error;
+        if (isTimeout(error)) throw error;
         return;
       }
       // A proxy that does not know the statement runs others. One that has lost its server does not.
@@ -437,8 +450,9 @@ export abstract class ClientPool<
     }
   }
 
-  #timeoutError(timeout: number): LockStoreError {
-    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms`);
+  #timeoutError(timeout: number, failure?: unknown): LockStoreError {
+    const reason = failure === undefined ? '' : `: ${detailOf(failure)}`;
+    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms${reason}`);
   }
 
   #exhaustedError(timeout: number): LockStoreError {
@@ -451,4 +465,9 @@ export abstract class ClientPool<
   #closedError(): LockStoreError {
     return new LockStoreError(`the connections to ${this.address} were closed`, { retryable: false });
   }
+}
+
+/** Tells a timeout from the other failures of a connection, which are errors of the driver. */
+function isTimeout(error: unknown): boolean {
+  return error instanceof LockStoreError;
 }

@@ -5,6 +5,12 @@ import { backoff } from '../../../utils/backoff.js';
 const BACKOFF = { initial: 25, max: 500 };
 
 /**
+ * How long an attempt holds up the next. It exceeds the default `connectTimeout`. With a longer one, an attempt that
+ * has reached a dead server would otherwise delay the recovery by as much.
+ */
+export const OVERDUE_MS = 4_500;
+
+/**
  * Decides when a pool may start an attempt to connect. An abandoned connection still costs the server something: MySQL
  * counts it against `max_connect_errors`, and PgBouncer against `max_client_conn`.
  *
@@ -18,9 +24,10 @@ export class ConnectAttempts {
   #retries: number | undefined;
   #pause: Timer | undefined;
 
-  /** @param onPauseEnded called when the backoff allows the next attempt */
-  constructor(private readonly onPauseEnded: () => void) {}
+  /** @param onDue called when the passing of time allows the next attempt */
+  constructor(private readonly onDue: () => void) {}
 
+  /** The number of attempts that have neither ended nor become overdue. */
   get inFlight(): number {
     return this.#inFlight;
   }
@@ -34,19 +41,33 @@ export class ConnectAttempts {
     return this.#pause === undefined && (this.#inFlight === 0 || (this.#hasReplied && !this.isFailing));
   }
 
-  start(): void {
+  /**
+   * Starts an attempt, and returns the function that ends it.
+   *
+   * @param overdueAfter the time in ms after which it counts as failed, although it may still succeed
+   */
+  start(overdueAfter: number): () => void {
+    let isCounted = true;
+    const end = (): void => {
+      overdue.cancel();
+      if (isCounted) this.#inFlight -= 1;
+      isCounted = false;
+    };
+    const overdue = systemClock.after(overdueAfter, () => {
+      end();
+      this.onFailure();
+      this.onDue();
+    });
     this.#inFlight += 1;
     this.#hasReplied = false;
-    if (this.#retries === undefined) return;
-    // Counted from the start, so that an attempt that times out is followed by the next at once.
-    this.#pause = systemClock.after(backoff(this.#retries++, BACKOFF), () => {
-      this.#pause = undefined;
-      this.onPauseEnded();
-    });
-  }
-
-  end(): void {
-    this.#inFlight -= 1;
+    if (this.#retries !== undefined) {
+      // Counted from the start, so that an attempt that times out is followed by the next at once.
+      this.#pause = systemClock.after(backoff(this.#retries++, BACKOFF), () => {
+        this.#pause = undefined;
+        this.onDue();
+      });
+    }
+    return end;
   }
 
   /** Records a reply on any connection. */
