@@ -24,6 +24,8 @@ export class ServerProcess {
   readonly #pidsOf: (first: number) => readonly number[];
   readonly #failed: Promise<never>;
   #output = '';
+  /** Until then, all output is kept: MongoDB can log so much between two polls that the awaited line would be gone. */
+  #isReady = false;
 
   static {
     // For the tools that start servers outside of Jest.
@@ -47,18 +49,21 @@ export class ServerProcess {
     this.#pidsOf = pidsOf;
     startedServers.add(this);
     for (const stream of [started.stdout, started.stderr]) {
-      stream.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-20_000)));
+      stream.on('data', (chunk: Buffer) => {
+        this.#output += chunk.toString();
+        if (this.#isReady) this.#output = this.output;
+      });
     }
     this.#failed = new Promise<never>((_, reject) => {
       started.once('error', (cause) => reject(new Error(`${name} cannot be run`, { cause })));
-      started.once('exit', () => reject(new Error(`${name} ${this.state}:\n${this.#output}`)));
+      started.once('exit', () => reject(new Error(`${name} ${this.state}:\n${this.output}`)));
     });
     this.#failed.catch(() => undefined);
   }
 
   /** The last of what it has said. */
   get output(): string {
-    return this.#output;
+    return this.#output.slice(-20_000);
   }
 
   /** Whether it runs or how it has ended, for messages. */
@@ -78,10 +83,11 @@ export class ServerProcess {
     while (!(await ready(this.#output))) {
       if (performance.now() > limit) {
         await this.kill();
-        throw new Error(`a server did not become ready:\n${this.#output}`);
+        throw new Error(`a server did not become ready:\n${this.output}`);
       }
       await Promise.race([this.#failed, sleep(10)]);
     }
+    this.#isReady = true;
   }
 
   /** Freezes it: connections stay, nothing is answered. Resolves when the last of its threads has stopped. */
