@@ -39,7 +39,10 @@ afterAll(async () => {
 const sandbox = useSandbox();
 
 beforeAll(async () => {
-  const [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
+  const [redis, postgres] = await Promise.all([
+    RedisServer.start({ args: ['--appendonly', 'yes'] }),
+    PostgresServer.start(),
+  ]);
   servers.push(redis, postgres);
   for (const port of PORTS) replacements.set(port, String(await freePort()));
   replacements

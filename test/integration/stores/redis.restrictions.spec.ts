@@ -22,7 +22,8 @@ let admin: TestClient;
 const cleanUps: (() => unknown)[] = [];
 
 beforeAll(async () => {
-  server = await RedisServer.start();
+  // Without an append-only file, records would add a warning of their own.
+  server = await RedisServer.start({ args: ['--appendonly', 'yes'] });
   admin = await clientFamily('ioredis6').connect({ url: server.url });
 });
 afterEach(async () => {
