@@ -214,33 +214,30 @@ it('does not fail a caller because the statement of another has timed out', asyn
   expect(await calls).toEqual([expect.stringContaining('did not reply'), 'ok']);
 });
 
-it.each(['silent', 'refusing'] as const)(
-  'does not fail a renewal, which is retried only seconds later, for an attempt on a %s server that has recovered',
-  async (state) => {
-    const server = new Setup();
-    server.state = state;
-    const call = server.call();
-    await elapse(state === 'silent' ? 3_000 : 1);
-    server.state = 'healthy';
+it('does not fail a renewal, which is retried only seconds later, for an attempt that predates the recovery', async () => {
+  const server = new Setup();
+  server.state = 'silent';
+  const call = server.call();
+  await elapse(3_000);
+  server.state = 'healthy';
 
-    expect(await server.call('renewal')).toBe('ok');
-    expect(await call).not.toBe('ok');
-  },
-);
+  expect(await server.call('renewal')).toBe('ok');
+  expect(await call).toContain('no connection');
+});
 
-it('tells a renewal that has timed out why the attempts have failed', async () => {
+it('lets a renewal skip the backoff, once a second', async () => {
   const server = new Setup();
   server.state = 'refusing';
+  await (
+    await server.load(3_000)
+  ).outcomes;
+  const [start, before] = [performance.now(), server.connects.length];
 
-  expect(await server.call('renewal')).toBe(
-    'no connection to PostgreSQL at db:5432 within 4000 ms: the password is wrong',
-  );
+  expect(await server.call('renewal')).toBe('the password is wrong');
+  expect(performance.now() - start).toBe(ROUND_TRIP);
 
-  server.state = 'healthy';
-  expect(await server.call()).toBe('ok');
-  server.state = 'silent';
-  await server.call();
-  expect(await server.call('renewal')).not.toContain('password');
+  while (performance.now() - start < 10_000) await server.call('renewal');
+  expect(server.connects.length - before).toBeLessThan(40);
 });
 
 it('recovers within 5 s although the connect timeout is longer', async () => {

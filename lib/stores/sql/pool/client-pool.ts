@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
 import { isPromise } from 'node:util/types';
 import { Deadline, within } from '../../../core/deadline.js';
-import { detailOf, LockStoreError } from '../../../core/errors/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 import { inBackground } from '../../../utils/async-context.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
 import { ConnectAttempts, OVERDUE_MS } from './connect-attempts.js';
@@ -76,8 +76,6 @@ export abstract class ClientPool<
   readonly #attempts = new ConnectAttempts(() => this.#grow());
   /** The number of consecutive new connections that have timed out after their login. */
   #abandoned = 0;
-  /** Why the last new connection has failed, unless one has opened since. */
-  #lastFailure: unknown;
   /** The new clients that are on their way to a waiting caller. */
   readonly #untried = new WeakSet<Client>();
   /** The connections that are checked out, and have not failed. */
@@ -107,7 +105,7 @@ export abstract class ClientPool<
       onShortage: () => this.#grow(),
       timeoutError: (timeout) => {
         const isConnecting = this.#attempts.inFlight > 0 || this.#attempts.isFailing;
-        return isConnecting ? this.#timeoutError(timeout, this.#lastFailure) : this.#exhaustedError(timeout);
+        return isConnecting ? this.#timeoutError(timeout) : this.#exhaustedError(timeout);
       },
     });
   }
@@ -135,6 +133,7 @@ export abstract class ClientPool<
   /** Checks out a connection. Rejects after `timeout` ms, not counting the time in a queue that moves. */
   async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
     if (this.pool === undefined) await this.#ensurePool();
+    if (turn.priority === 'renewal') this.#attempts.skipPause();
     let retryUntil: number | undefined;
     for (;;) {
       if (this.#isClosed()) throw this.#closedError();
@@ -274,7 +273,6 @@ export abstract class ClientPool<
     endAttempt();
     if (connection?.isEnded === false) {
       this.#abandoned = 0;
-      this.#lastFailure = undefined;
       if (this.#slots.demand > 0) this.#untried.add(connection.client);
       connection.release();
     } else {
@@ -287,13 +285,12 @@ export abstract class ClientPool<
    * Passes the failure of a new connection to the callers that wait, unless a connection in use may yet serve them, as
    * when the server has reached its limit of connections.
    *
-   * Renewals wait for the next attempt. This one may predate the server's recovery, and a renewal that fails is retried
-   * only after a sixth of its `ttl`.
+   * After a timeout, renewals wait for the next attempt. The server may have recovered since this one began, and a
+   * renewal that fails is retried only after a sixth of its `ttl`.
    */
   #failWaiters(error: unknown): void {
-    this.#lastFailure = isTimeout(error) ? undefined : error;
     for (const connection of this.#lent) if (connection.isBusy) return;
-    this.#slots.rejectWaiters(error, 'renewal');
+    this.#slots.rejectWaiters(error, isTimeout(error) ? 'renewal' : undefined);
   }
 
   /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
@@ -450,9 +447,8 @@ export abstract class ClientPool<
     }
   }
 
-  #timeoutError(timeout: number, failure?: unknown): LockStoreError {
-    const reason = failure === undefined ? '' : `: ${detailOf(failure)}`;
-    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms${reason}`);
+  #timeoutError(timeout: number): LockStoreError {
+    return new LockStoreError(`no connection to ${this.#server} within ${Math.round(timeout)} ms`);
   }
 
   #exhaustedError(timeout: number): LockStoreError {

@@ -3,6 +3,8 @@ import { backoff } from '../../../utils/backoff.js';
 
 /** The time between the starts of two attempts, after a failure. Its maximum is added to the length of an outage. */
 const BACKOFF = { initial: 25, max: 500 };
+/** The shortest time between two skipped pauses. The writes of records count as renewals, and are retried often. */
+const SKIP_INTERVAL_MS = 1_000;
 
 /**
  * How long an attempt holds up the next. It exceeds the default `connectTimeout`. With a longer one, an attempt that
@@ -23,6 +25,7 @@ export class ConnectAttempts {
   /** The number of attempts since the first failure, or `undefined` while new connections work. */
   #retries: number | undefined;
   #pause: Timer | undefined;
+  #skippedAt = -Infinity;
 
   /** @param onDue called when the passing of time allows the next attempt */
   constructor(private readonly onDue: () => void) {}
@@ -83,6 +86,17 @@ export class ConnectAttempts {
   /** Ends the backoff. */
   reset(): void {
     this.#retries = undefined;
+    this.#endPause();
+  }
+
+  /** Ends the current pause for a renewal. Each delay would also postpone its retries, and the last could be too late. */
+  skipPause(): void {
+    if (this.#pause === undefined || systemClock.now() < this.#skippedAt + SKIP_INTERVAL_MS) return;
+    this.#skippedAt = systemClock.now();
+    this.#endPause();
+  }
+
+  #endPause(): void {
     this.#pause?.cancel();
     this.#pause = undefined;
   }
