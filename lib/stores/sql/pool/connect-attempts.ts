@@ -89,7 +89,7 @@ export class ConnectAttempts {
     this.#endPause();
   }
 
-  /** Ends the current pause for a renewal. Each delay would also postpone its retries, and the last could be too late. */
+  /** Ends the current pause for a renewal. A delay would postpone its retries too, the last one beyond the lease. */
   skipPause(): void {
     if (this.#pause === undefined || systemClock.now() < this.#skippedAt + SKIP_INTERVAL_MS) return;
     this.#skippedAt = systemClock.now();
