@@ -2,8 +2,9 @@ import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/in
 import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
+import { crashWarning } from '../common/store-warnings.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
-import type { Location, SqlServer } from './sql-server.js';
+import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
 
 /** How often a call is repeated on another connection after a read-only server has refused it. */
@@ -103,7 +104,9 @@ export class SqlRunner {
     try {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
       const { schema, role, lossySetting } = await server.locate(run, { callSite, set });
-      this.warnings = lossySetting ? [this.#crashWarning(lossySetting)] : [];
+      this.warnings = lossySetting
+        ? [crashWarning(`${server.name} at ${server.pool.address}`, feature, lossySetting)]
+        : [];
       return { callSite, set: { ...set, schema }, role };
     } catch (error) {
       // The next attempt needs a new connection, because the address may lead to another server by then.
@@ -112,14 +115,6 @@ export class SqlRunner {
     } finally {
       connection.release();
     }
-  }
-
-  #crashWarning({ setting, fix }: NonNullable<Location['lossySetting']>): string {
-    const { server, feature } = this;
-    return (
-      `${server.name} at ${server.pool.address} has ${setting}, so a crash of the server loses the latest ${feature}, ` +
-      `and ${feature === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. ${fix}.`
-    );
   }
 
   #ensureTables(user: TableUser): Promise<void> {

@@ -2,6 +2,7 @@ import type { LockError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import type { ServerDdl } from '../../sql/tables/declaration.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
+import type { LossySetting } from '../common/store-warnings.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
 
@@ -26,8 +27,7 @@ export interface Location {
   /** The PostgreSQL schema or the MySQL database. */
   readonly schema: string;
   readonly role: string;
-  /** A setting under which a crash of the server undoes recent commits, and the change that prevents it. */
-  readonly lossySetting?: { readonly setting: string; readonly fix: string } | undefined;
+  readonly lossySetting?: LossySetting | undefined;
 }
 
 /** Receives the notifications that wake waiters. */

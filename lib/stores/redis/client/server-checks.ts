@@ -3,6 +3,7 @@ import { systemClock } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
+import { EFFECT_OF_LOSS } from '../../common/store-warnings.js';
 import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';
@@ -140,7 +141,7 @@ export function evictionWarning(memory: string, address: string, keeps: 'locks' 
   if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return undefined;
   return (
     `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-    `${keeps === 'locks' ? 'a held lock can be granted again' : 'a completed call can run again'}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`
+    `${EFFECT_OF_LOSS[keeps]}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`
   );
 }
 

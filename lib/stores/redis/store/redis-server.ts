@@ -1,6 +1,7 @@
 import { unlessAborted } from '../../../utils/cancellation.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
+import { crashWarning } from '../../common/store-warnings.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
 import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
@@ -15,6 +16,11 @@ import {
   slotsScript,
 } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
+
+const SNAPSHOTS_ONLY = {
+  setting: 'neither an append-only file nor a replica',
+  fix: 'Set appendonly yes, or keep records in your database',
+};
 
 /** What the lock store and the record store do differently. */
 interface StoreProfile {
@@ -115,10 +121,7 @@ export class RedisServer {
       );
     }
     if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {
-      warnings.push(
-        `redis at ${connection.address} has neither an append-only file nor a replica, so a crash of the server loses the latest ` +
-          'records, and a completed call can run again. Set appendonly yes, or keep records in your database.',
-      );
+      warnings.push(crashWarning(`redis at ${connection.address}`, keeps, SNAPSHOTS_ONLY));
     }
     return warnings;
   }
