@@ -43,7 +43,7 @@ export const TOKEN_ROWS = { floor: CLOCK, next: 'NULL' } as const;
  * The prefix of a statement that changes the rows which a subquery has selected. With `sql_safe_updates`, MariaDB would
  * refuse it, because the subquery's result has no key. MySQL accepts the statement, and ignores this comment.
  */
-export const ALLOW_SUBQUERY = '/*M! SET STATEMENT sql_safe_updates = 0 FOR */';
+export const WITHOUT_SAFE_UPDATES = '/*M! SET STATEMENT sql_safe_updates = 0 FOR */';
 
 /**
  * Returns a statement that deletes up to `limit` rows that match `condition`, and skips those that another transaction
@@ -51,7 +51,7 @@ export const ALLOW_SUBQUERY = '/*M! SET STATEMENT sql_safe_updates = 0 FOR */';
  */
 export function deleteUnlocked(table: string, primaryKey: string, condition: string, limit: string): string {
   return `
-    ${ALLOW_SUBQUERY} DELETE ${table} FROM (
+    ${WITHOUT_SAFE_UPDATES} DELETE ${table} FROM (
       SELECT ${primaryKey} FROM ${table} AS scanned WHERE ${condition} LIMIT ${limit} FOR UPDATE SKIP LOCKED
     ) AS unlocked STRAIGHT_JOIN ${table} FORCE INDEX (PRIMARY) ON ${table}.${primaryKey} = unlocked.${primaryKey}`;
 }

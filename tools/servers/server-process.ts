@@ -24,7 +24,7 @@ export class ServerProcess {
   readonly #pidsOf: (first: number) => readonly number[];
   readonly #failed: Promise<never>;
   #output = '';
-  /** Until then, all output is kept: MongoDB can log so much between two polls that the awaited line would be gone. */
+  /** No output is dropped before the server is ready: MongoDB can log its ready line and 20 kB more at once. */
   #isReady = false;
 
   static {

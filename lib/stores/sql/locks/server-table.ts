@@ -259,7 +259,7 @@ export class ServerTable implements LockTable {
 
   async #open(): Promise<Opened> {
     const dialect = this.options.dialectOf(await this.#runner.setUp());
-    await this.#runner.use({ priority: 'call' }, (run) => rehearse(run, dialect));
+    await this.#runner.use({ priority: 'call' }, (run) => probeStatements(run, dialect));
     return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
@@ -349,9 +349,9 @@ export class ServerTable implements LockTable {
  * Sends a read, a renewal and a sweep that match nothing, so that a read-only server, or a setting that forbids one of
  * them, fails the start-up. Later, it would cost the holders their locks.
  */
-async function rehearse(run: RunSql, dialect: LockDialect): Promise<void> {
+async function probeStatements(run: RunSql, dialect: LockDialect): Promise<void> {
   const { readState, sweepLocks, sweepTickets } = dialect.statements;
-  // No key has these ids. For a single missing row, MariaDB would end the renewal before it has checked it.
+  // No key has these ids. With only one, MariaDB finds no row and returns before it applies `sql_safe_updates`.
   const leases = [Buffer.alloc(32), LAST_ID].map((id) => ({ key: '', id, owner: '', ttl: 0 }));
   const nothing = { after: BEFORE_FIRST_ID, last: LAST_ID, limit: 0 };
   await run(readState.text, parameters(readState, { id: LAST_ID, owner: '' }));

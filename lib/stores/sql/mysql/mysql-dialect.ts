@@ -1,5 +1,4 @@
 import {
-  ALLOW_SUBQUERY,
   CLOCK,
   deleteUnlocked,
   EPOCH,
@@ -9,6 +8,7 @@ import {
   placeholders,
   text,
   TOKEN_ROWS,
+  WITHOUT_SAFE_UPDATES,
 } from '../../../sql/mysql-fragments.js';
 import { readBoolean, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
@@ -90,7 +90,7 @@ export class MysqlDialect implements LockDialect {
     // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were
     // skipped.
     const { changes, insertId: expiry } = await run(
-      `${ALLOW_SUBQUERY} UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
+      `${WITHOUT_SAFE_UPDATES} UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
         // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
         `LIMIT ${leases.length} FOR UPDATE SKIP LOCKED) AS unlocked ` +
         `STRAIGHT_JOIN ${table} AS held FORCE INDEX (PRIMARY) ON held.id = unlocked.id ` +

@@ -10,7 +10,7 @@ import { MysqlClientPool } from './mysql-pool.js';
 // Parameter markers, and whitespace that `statement()` would collapse.
 const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
-const UNWRITTEN_LOG = { setting: 'innodb_flush_log_at_trx_commit = 0', fix: 'Set it to 1' };
+const DELAYED_LOG_FLUSH = { setting: 'innodb_flush_log_at_trx_commit = 0', fix: 'Set it to 1' };
 
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly pool: MysqlClientPool } {
@@ -30,7 +30,7 @@ export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly poo
       return {
         schema: await findDatabase(run, pool.database, callSite),
         role: readText(rows[0]?.['account'], 'account'),
-        lossySetting: variables.get('innodb_flush_log_at_trx_commit') === '0' ? UNWRITTEN_LOG : undefined,
+        lossySetting: variables.get('innodb_flush_log_at_trx_commit') === '0' ? DELAYED_LOG_FLUSH : undefined,
       };
     },
     isConflict,
@@ -66,7 +66,7 @@ async function readVariables(run: RunSql): Promise<ReadonlyMap<string, string>> 
 
 /** @throws LockOptionsError for a setting that no statement of the start-up would reveal */
 function requireSupportedSettings(variables: ReadonlyMap<string, string>, address: string, callSite: string): void {
-  // A replica would evaluate `ON_PRIMARY` again.
+  // A replica would run the statement itself, and `ON_PRIMARY` fails there.
   if (variables.get('log_bin') === 'ON' && variables.get('binlog_format') === 'STATEMENT') {
     throw new LockOptionsError(
       `${callSite}: the server at ${address} has binlog_format = STATEMENT. The statements of the store fail on a ` +

@@ -258,13 +258,13 @@ export abstract class ClientPool<
     const { connectTimeout, commandTimeout, poolSize } = this.#limits;
     const end = performance.now() + connectTimeout;
     let connection: Connection | undefined;
-    // A login is no sign of life for the callers that wait: their statements may still time out.
+    // A login must not extend the timeout of the waiting callers, because the server may still block their statements.
     const onReleased = (): void => this.#slots.free(priority, false, connection !== undefined);
-    const patience = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
-    const endAttempt = this.#attempts.start(patience + OVERDUE_MS);
+    const queuedTimeout = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
+    const endAttempt = this.#attempts.start(queuedTimeout + OVERDUE_MS);
     try {
       connection = await this.#checkOut({ ...this.#lender(priority), onReleased }, connectTimeout);
-      const timeout = Math.max(end - performance.now(), commandTimeout, patience);
+      const timeout = Math.max(end - performance.now(), commandTimeout, queuedTimeout);
       if (!connection.isIdentified) await this.#prepare(connection, timeout);
     } catch (error) {
       if (connection && isTimeout(error)) this.#abandoned += 1;
@@ -332,7 +332,7 @@ export abstract class ClientPool<
     const connection = this.open(client, {
       onFailure: (cause) => {
         this.#lent.delete(connection);
-        // Not after a timeout, whose cause may be the row of one key.
+        // A statement can time out on one locked row, which says nothing about the other callers.
         if (isFirstUse && !isTimeout(cause)) this.#failWaiters(cause);
         lender.onFailure(cause);
       },
@@ -385,7 +385,7 @@ export abstract class ClientPool<
         if (isTimeout(error)) throw error;
         return;
       }
-      // A proxy that does not know the statement runs others. One that has lost its server does not.
+      // Tells a proxy that only lacks this statement from a pooler that has lost its server, and fails every one.
       await run('SELECT 1', []).catch(() => {
         connection.destroy();
         throw error;
@@ -401,7 +401,7 @@ export abstract class ClientPool<
     const priority = 'termination';
     const lender: Lender = {
       onFailure: () => undefined,
-      // Its replies are no sign of life for callers, who may wait for sessions that do not end.
+      // Its replies must not extend the timeout of callers, who may be waiting for sessions that do not end.
       onReleased: () => this.#slots.free(priority, false),
       // These statements never wait, so their session ends with its socket.
       onDiscarded: (closed) => closed,

@@ -27,8 +27,8 @@ export class ConnectAttempts {
   #pause: Timer | undefined;
   #skippedAt = -Infinity;
 
-  /** @param onDue called when the passing of time allows the next attempt */
-  constructor(private readonly onDue: () => void) {}
+  /** @param onMayStart called when the passing of time allows the next attempt */
+  constructor(private readonly onMayStart: () => void) {}
 
   /** The number of attempts that have neither ended nor become overdue. */
   get inFlight(): number {
@@ -59,7 +59,7 @@ export class ConnectAttempts {
     const overdue = systemClock.after(overdueAfter, () => {
       end();
       this.onFailure();
-      this.onDue();
+      this.onMayStart();
     });
     this.#inFlight += 1;
     this.#hasReplied = false;
@@ -67,7 +67,7 @@ export class ConnectAttempts {
       // Counted from the start, so that an attempt that times out is followed by the next at once.
       this.#pause = systemClock.after(backoff(this.#retries++, BACKOFF), () => {
         this.#pause = undefined;
-        this.onDue();
+        this.onMayStart();
       });
     }
     return end;

@@ -38,7 +38,7 @@ interface SlotRequest extends Queued<SlotRequest> {
 export interface SlotHost {
   /** Whether a checkout would get an open connection. */
   hasIdle(): boolean;
-  /** Called when callers may be left waiting, whom a new connection could serve. */
+  /** Called when a caller starts to wait or a slot is freed, so that the pool can open a connection if it needs one. */
   onShortage(): void;
   /** Creates the error of a caller that got no connection within `timeout` ms. */
   timeoutError(timeout: number): Error;
@@ -104,8 +104,9 @@ export class ConnectionSlots {
   }
 
   /**
-   * Takes a slot for a new connection, unless the `opening` ones are enough for the callers that wait.
+   * Takes a slot for a new connection, unless those that are being opened are enough for the waiting callers.
    *
+   * @param opening the number of connections that are being opened
    * @returns the priority with which the slot was taken
    */
   takeForNewConnection(opening: number): Priority | undefined {
