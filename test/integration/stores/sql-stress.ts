@@ -28,12 +28,7 @@ export async function engineOn(store: LockStore): Promise<TestEngine> {
   const engine = new TestEngine(store);
   ends.push(() => engine.close());
   // The start-up may miss a short timeout on a busy machine.
-  await until(() =>
-    store.open().then(
-      () => true,
-      () => false,
-    ),
-  );
+  await until(() => succeeds(store.open()));
   return engine;
 }
 
@@ -44,12 +39,7 @@ export async function lockCalls(store: LockStore): Promise<Call> {
 
 export async function recordCalls(records: RecordStore): Promise<Call> {
   ends.push(() => records.close());
-  await until(() =>
-    records.open().then(
-      () => true,
-      () => false,
-    ),
-  );
+  await until(() => succeeds(records.open()));
   return (key) => records.acquire(key, ownerToken(), 'fingerprint', 10_000);
 }
 
@@ -92,12 +82,7 @@ export async function expectNoHarm({
   expect(Math.max(...lasting)).toBeLessThanOrEqual(limit);
   await until(async () => (await sessions()).waiting === 0);
   await unblock();
-  await until(() =>
-    call(key()).then(
-      () => true,
-      () => false,
-    ),
-  );
+  await until(() => succeeds(call(key())));
 }
 
 /**

@@ -70,6 +70,12 @@ class Setup {
     clearInterval(arrivals);
     return { outcomes: Promise.all(calls) };
   }
+
+  /** Like {@link load}, but also waits for the outcomes. */
+  async loadUntilSettled(duration: number, interval?: number): Promise<string[]> {
+    const { outcomes } = await this.load(duration, interval);
+    return outcomes;
+  }
 }
 
 function clientOf(server: Setup) {
@@ -147,7 +153,7 @@ it('leaves a pooler about as many abandoned connections as the pool has, in a st
   const server = new Setup(10);
   server.state = 'queueing';
 
-  const outcomes = await (await server.load(120_000, 500)).outcomes;
+  const outcomes = await server.loadUntilSettled(120_000, 500);
 
   expect(server.connects.length).toBeLessThanOrEqual(13);
   expect(outcomes.filter((outcome) => !/no connection to|did not reply/.test(outcome))).toEqual([]);
@@ -183,7 +189,7 @@ it.each([
   const server = new Setup();
   server.state = state;
 
-  const outcomes = await (await server.load(10_000, 20)).outcomes;
+  const outcomes = await server.loadUntilSettled(10_000, 20);
 
   expect(new Set(outcomes)).toEqual(new Set([reason]));
   expect(server.connects.length).toBeLessThan(35);
@@ -228,9 +234,7 @@ it('does not fail a renewal, which is retried only seconds later, for an attempt
 it('lets a renewal skip the backoff, once a second', async () => {
   const server = new Setup();
   server.state = 'refusing';
-  await (
-    await server.load(3_000)
-  ).outcomes;
+  await server.loadUntilSettled(3_000);
   const [start, before] = [performance.now(), server.connects.length];
 
   expect(await server.call('renewal')).toBe('the password is wrong');
@@ -256,9 +260,7 @@ it('recovers within 5 s although the connect timeout is longer', async () => {
 it('does not take statements that fail at once for the queue of a pooler', async () => {
   const server = new Setup();
   server.state = 'orphaned';
-  await (
-    await server.load(10_000)
-  ).outcomes;
+  await server.loadUntilSettled(10_000);
   server.state = 'queueing';
   await server.call();
   server.state = 'healthy';
