@@ -4,8 +4,9 @@ import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
-import { detailOf, LockOptionsError } from '../core/errors/index.js';
+import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
+import { checkLength } from '../core/keys/index.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
@@ -76,6 +77,7 @@ async function main(args: string[]): Promise<number> {
   if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but "${key}" follows it.`);
   if ((command === 'inspect' || command === 'release') && key === '')
     throw new UsageError(`Specify the key: ${command} KEY.`);
+  checkLength(key, 'the argument', command);
   if (extra !== undefined) {
     throw new UsageError(
       `${command} takes one argument, but "${extra}" follows "${key}". Run it once for each, or quote a key that has spaces.`,
@@ -282,6 +284,6 @@ main(process.argv.slice(2)).then(
     const message = detailOf(error);
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
     console.error(usage ? `${message}\n\n${USAGE}` : message);
-    process.exitCode = usage || error instanceof LockOptionsError ? 2 : 1;
+    process.exitCode = usage || error instanceof LockOptionsError || error instanceof LockKeyError ? 2 : 1;
   },
 );

@@ -1,4 +1,5 @@
 import { FencingHeaderError } from '../core/errors/index.js';
+import { MAX_KEY_LENGTH } from '../core/keys/index.js';
 import { show } from '../utils/show.js';
 import { tokenOf } from './fence.js';
 
@@ -40,7 +41,9 @@ export function fencingFrom(headers: HeadersLike): RemoteFence {
   if (!DECIMAL.test(token)) throw invalidHeader(TOKEN, token, 'a decimal number');
   const fencingToken = BigInt(token);
   if (fencingToken >= 2n ** 63n) throw invalidHeader(TOKEN, token, 'below 2^63');
-  return { key: decode(read(headers, KEY)), fencingToken };
+  const key = decode(read(headers, KEY));
+  if (key.length > MAX_KEY_LENGTH) throw invalidHeader(KEY, key, `a key of at most ${MAX_KEY_LENGTH} characters`);
+  return { key, fencingToken };
 }
 
 function read(headers: HeadersLike, name: string): string {

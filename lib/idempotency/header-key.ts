@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { LockKeyError } from '../core/errors/index.js';
-import { refuseUnsafeInteger } from '../core/keys/index.js';
+import { checkLength, refuseUnsafeInteger } from '../core/keys/index.js';
 import { isObject, optionError, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
@@ -92,16 +92,21 @@ export async function readHeaderKey(
   if (typeof value !== 'string' || !PRINTABLE.test(value)) {
     throw new BadRequestException(`The header ${name} must be one string of 1 to 255 printable characters`);
   }
+  const callSite = `header('${name}')`;
   const route = routeOf(request, context);
-  if (scope === 'global') return JSON.stringify([route, null, value]);
-  const owner: unknown = await scope(request as never);
-  refuseUnsafeInteger(owner, 'the scope', `header('${name}')`);
+  const owner = scope === 'global' ? null : checkOwner(await scope(request as never), callSite);
+  return checkLength(JSON.stringify([route, owner, value]), 'the key', callSite);
+}
+
+/** Validates the result of `scope`. */
+function checkOwner(owner: unknown, callSite: string): string {
+  refuseUnsafeInteger(owner, 'the scope', callSite);
   if (owner === '' || (typeof owner !== 'string' && !Number.isFinite(owner))) {
     throw new LockKeyError(
-      `header('${name}'): scope returned ${show(owner)}, but must return a string or a number that identifies the client.`,
+      `${callSite}: scope returned ${show(owner)}, but must return a string or a number that identifies the client.`,
     );
   }
-  return JSON.stringify([route, String(owner), value]);
+  return checkLength(String(owner), 'the scope', callSite);
 }
 
 function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {

@@ -49,7 +49,7 @@ export interface TransactionHold {
  * @throws LockUnavailableError when the server failed or did not reply, or PostgreSQL's lock table is full; roll back
  * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing or
  *   unusable
- * @throws LockKeyError when the key is not a non-empty, well-formed string
+ * @throws LockKeyError when the key is not a well-formed string of 1 to 2,048 characters
  */
 export async function lockInTransaction(
   tx: SqlClient,

@@ -1,12 +1,24 @@
-/** Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL. */
+/** Paths, URLs and templates are shorter, and their mistake may be at the end. */
+const MAX_SHOWN_WHOLE = 500;
+const SHOWN_START = 40;
+
+/**
+ * Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL, and
+ * shows only the start of a long string, which a client may have sent.
+ */
 export function show(value: unknown): string {
-  if (typeof value === 'string') return `'${withoutCredentials(value)}'`;
+  if (typeof value === 'string') return `'${shortened(withoutCredentials(value))}'`;
   if (typeof value === 'function') return 'a function';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'object' && value !== null) {
     return Array.isArray(value) ? 'an array' : `an object (${Object.prototype.toString.call(value).slice(8, -1)})`;
   }
   return String(value);
+}
+
+function shortened(text: string): string {
+  // The cut may split a surrogate pair.
+  return text.length <= MAX_SHOWN_WHOLE ? text : `${text.slice(0, SHOWN_START).toWellFormed()}…`;
 }
 
 /**

@@ -121,6 +121,14 @@ describe('the command line', () => {
     expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe('"free:\\u001b[2J" is free.\n');
   });
 
+  it.each(['inspect', 'release'])(
+    'refuses to %s a key that is too long, instead of calling it free',
+    async (command) => {
+      const { status, err } = await run([command, 'k'.repeat(2_049), '--url', url]);
+      expect([status, err]).toEqual([2, expect.stringContaining("…' has 2049 characters")]);
+    },
+  );
+
   it('makes one attempt to reach the server', async () => {
     let attempts = 0;
     const server = createServer((socket) => {

@@ -7,6 +7,15 @@ export {
   type MethodInfo,
   type ResolveKeys,
 } from './key-resolver.js';
-export { checkKey, checkKeys, checkText, lockKey, refuseUnsafeInteger, type KeyValue } from './lock-key.js';
+export {
+  checkKey,
+  checkKeys,
+  checkLength,
+  checkText,
+  lockKey,
+  MAX_KEY_LENGTH,
+  refuseUnsafeInteger,
+  type KeyValue,
+} from './lock-key.js';
 export { keepParameters } from './parameters.js';
 export { NameTemplate } from './template.js';

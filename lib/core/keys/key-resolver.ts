@@ -1,6 +1,6 @@
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { checkKeys, refuseEmptySegment, valueEncoder } from './lock-key.js';
+import { checkCount, checkKeys, checkLength, refuseEmptySegment, valueEncoder } from './lock-key.js';
 import {
   declaredParameters,
   parameterPaths,
@@ -56,8 +56,7 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
     return ({ self, args }) => checkKeys(source.apply(self, args as never[]), info.callSite);
   }
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
-  if (templates.length === 0)
-    throw new LockKeyError(`${info.callSite}: the list of keys is empty, so there is nothing to lock.`);
+  checkCount(templates, info.callSite);
   let parameters: Parameters | undefined;
   const resolvers = templates.map((template) =>
     templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.callSite))),
@@ -95,6 +94,7 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
   }
   const { start, placeholders } = parseTemplate(template, info.callSite);
   const literals = [start, ...placeholders.map(({ next }) => next)];
+  checkLength(literals.join(''), 'the key', info.callSite);
   refuseForeignPlaceholders(literals, info.callSite, (root) => isParameter(root, info, parameters));
   refuseEmptySegment(literals, info.callSite);
   const values = placeholders.map((placeholder) => {
@@ -106,7 +106,7 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
   return (call) => {
     let key = start;
     for (const value of values) key += value(call);
-    return key;
+    return checkLength(key, 'the key', info.callSite);
   };
 }
 

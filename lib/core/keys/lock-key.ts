@@ -9,17 +9,25 @@ import { isObject } from '../options/rules.js';
 const PLACEHOLDER = /<[\p{ID_Start}$_\d][\p{ID_Continue}$.-]*>|\$\{/u;
 
 /**
+ * A client often chooses a key. V8 hashes a string of more than 16,383 characters by its length alone, so such keys
+ * would collide in every `Map`, and stall the event loop. The limit leaves room for the encoding of a record's key.
+ */
+export const MAX_KEY_LENGTH = 2_048;
+/** Each key of a call takes a queue, a lease and a request to the store, and a client may choose their number too. */
+const MAX_KEYS = 1_000;
+
+/**
  * Validates a key that the application built.
  *
  * @param several advice on how to lock several keys, shown if `key` is an array
- * @throws LockKeyError unless `key` is a non-empty, well-formed string without a placeholder
+ * @throws LockKeyError unless `key` is a non-empty, well-formed string of limited length, without a placeholder
  */
 export function checkKey(key: unknown, callSite: string, several?: string): string {
   const text = checkText(key, callSite, several);
   const placeholder = PLACEHOLDER.exec(text)?.[0];
   if (placeholder === undefined) return text;
   throw new LockKeyError(
-    `${callSite}: the key '${text}' has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
+    `${callSite}: the key ${show(text)} has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
       'Write lockKey`order:${id}`, with backticks. Nothing was locked.',
   );
 }
@@ -32,6 +40,7 @@ export function checkText(key: unknown, callSite: string, several?: string): str
   if (typeof key !== 'string' || key === '') {
     throw new LockKeyError(`${callSite}: the key is ${show(key)}, but must be a non-empty string. Nothing was locked.`);
   }
+  checkLength(key, 'the key', callSite);
   // A lone surrogate is encoded as U+FFFD on the wire, so two different keys could collide.
   if (!key.isWellFormed()) {
     throw new LockKeyError(
@@ -42,17 +51,41 @@ export function checkText(key: unknown, callSite: string, several?: string): str
 }
 
 /**
+ * Returns a key, or a value that becomes part of one, unless it is too long.
+ *
+ * @throws LockKeyError if `text` has more than {@link MAX_KEY_LENGTH} characters
+ */
+export function checkLength(text: string, name: string, callSite: string): string {
+  if (text.length <= MAX_KEY_LENGTH) return text;
+  throw new LockKeyError(
+    `${callSite}: ${name} ${show(text)} has ${text.length} characters, but a key can have at most ${MAX_KEY_LENGTH} after escaping. ` +
+      "Replace a long value with its hash: createHash('sha256').update(value).digest('hex'). Nothing was locked.",
+  );
+}
+
+/** @throws LockKeyError if a list of keys is empty, or has more than {@link MAX_KEYS} entries */
+export function checkCount({ length }: readonly unknown[], callSite: string): void {
+  if (length === 0) {
+    throw new LockKeyError(`${callSite}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
+  }
+  if (length > MAX_KEYS) {
+    throw new LockKeyError(
+      `${callSite}: the list has ${length} keys, but one call can lock at most ${MAX_KEYS}. ` +
+        'Work in batches, or lock one coarser key, such as the warehouse instead of each item. Nothing was locked.',
+    );
+  }
+}
+
+/**
  * Validates one key or an array of keys, and returns an array.
  *
- * @throws LockKeyError if a key is invalid or the array is empty
+ * @throws LockKeyError if a key is invalid, or the array is empty or too long
  */
 export function checkKeys(keys: unknown, callSite: string): readonly string[] {
   // A promise is refused below. If it rejects, that must not become an unhandled rejection.
   if (keys instanceof Promise) keys.catch(() => undefined);
   if (!Array.isArray(keys)) return [checkKey(keys, callSite)];
-  if (keys.length === 0) {
-    throw new LockKeyError(`${callSite}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
-  }
+  checkCount(keys, callSite);
   // Copied, because the caller may modify its array while the call waits.
   const checked = keys.slice() as string[];
   for (const key of checked) checkKey(key, callSite);
@@ -99,6 +132,8 @@ export function refuseUnsafeInteger(value: unknown, name: string, callSite: stri
 
 function textOf(value: unknown, name: string, callSite: string): string {
   refuseUnsafeInteger(value, name, callSite);
+  // Escaping a megabyte would block the event loop, only for the key to be refused.
+  if (typeof value === 'string') checkLength(value, name, callSite);
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
   throw new LockKeyError(
     `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
@@ -130,7 +165,8 @@ function percentEscape(character: string): string {
  * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide.
  *
  * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN`, an unsafe integer or not a {@link KeyValue}, if
- *   two values have no separator, if a segment is empty, or if `lockKey` is not used as a tag
+ *   the escaped key has more than 2,048 characters, if two values have no separator, if a segment is empty, or if
+ *   `lockKey` is not used as a tag
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
   if (!Array.isArray(literals) || !('raw' in literals)) {
@@ -146,7 +182,7 @@ export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyV
     if (next === '' && index < values.length - 1) throw missingSeparatorError(callSite);
     key += valueEncoder(next)(value, `value ${index + 1}`, callSite) + next;
   });
-  return key;
+  return checkLength(key, 'the key', callSite);
 }
 
 /** Rejects a key with an empty segment. Only the literal parts need checking, because a value is never empty. */

@@ -1,5 +1,5 @@
 import { LockKeyError } from '../errors/index.js';
-import { missingSeparatorError, valueEncoder } from './lock-key.js';
+import { checkLength, missingSeparatorError, valueEncoder } from './lock-key.js';
 import { property } from './parameters.js';
 
 export interface Placeholder {
@@ -65,7 +65,7 @@ export class NameTemplate {
   /** @throws LockKeyError if the template is malformed */
   constructor(
     readonly text: string,
-    callSite: string,
+    private readonly callSite: string,
   ) {
     const { start, placeholders } = parseTemplate(text, callSite);
     this.#start = start;
@@ -85,9 +85,10 @@ export class NameTemplate {
     return text.replace(CALL_PLACEHOLDERS, '*');
   }
 
-  /** @throws LockKeyError if a placeholder has no valid value */
+  /** @throws LockKeyError if a placeholder has no valid value, or the name is too long for a key */
   resolve(instance: unknown): string {
-    return this.#start + this.#values.map((value) => value(instance)).join('');
+    const name = this.#start + this.#values.map((value) => value(instance)).join('');
+    return checkLength(name, 'the name', this.callSite);
   }
 
   /**

@@ -2,6 +2,7 @@ import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } f
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/open-stores.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
+import { checkLength } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 import { RecordBackend } from '../../idempotency/record-backend.js';
 import { startupLog } from '../../nest/event-reporting.js';
@@ -56,6 +57,7 @@ function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordS
     open: () => records.open(),
     close: () => records.close(),
     async acquire(key, owner, fingerprint, lockTtl) {
+      checkLength(key, 'the key', 'acquire()');
       const id = idOf(key, owner);
       if (requested.has(id)) {
         // Only the store knows whether the lease has expired, and it reveals that only to a different owner.

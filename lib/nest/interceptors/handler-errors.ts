@@ -107,7 +107,7 @@ function warnOfFailure(source: object, what: string, error: unknown): void {
  */
 export function badRequestFor(cause: unknown): HttpException | undefined {
   if (!isLockError(cause, LockErrorCode.Key)) return undefined;
-  return new BadRequestException('The request lacks a value that identifies it', { cause });
+  return new BadRequestException('A value in the request is missing, invalid or too large', { cause });
 }
 
 const loggedRefusals = new WeakMap<object, Set<string>>();

@@ -275,7 +275,7 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
 
   it('compares keys byte by byte', async () => {
     const base = randomUUID();
-    const long = `${base}${'x'.repeat(100_000)}`;
+    const long = base.padEnd(2_047, 'x');
     const keys = [
       base,
       base.toUpperCase(),

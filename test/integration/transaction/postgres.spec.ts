@@ -287,7 +287,7 @@ describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
 
   it('compares keys byte by byte', async () => {
     const base = randomUUID();
-    const long = `${base}${'x'.repeat(5_000)}`;
+    const long = base.padEnd(2_047, 'x');
     const keys = [
       base,
       base.toUpperCase(),

@@ -25,7 +25,7 @@ export function onceRecords(dialect: keyof typeof SQL, connect: () => Promise<Co
 
     it('belongs to one key, compared byte by byte', async () => {
       const base = `key:${randomUUID()}`;
-      const long = `${base}${'x'.repeat(5_000)}`;
+      const long = base.padEnd(2_047, 'x');
       const keys = [base, base.toUpperCase(), `${base} `, `${base}\0`, `${base}\u{FFFD}`, long, `${long}y`];
       for (const key of keys) expect((await commit(key, 'paid')).first).toBe(true);
     });

@@ -75,6 +75,11 @@ describe('fencingHeaders() and fencingFrom()', () => {
     expect(fencingFrom(new Headers(headers))).toEqual(lock);
   });
 
+  it('carry the longest key, although its encoding is longer', () => {
+    const longest = { ...lock, key: ':'.repeat(2_048) };
+    expect(fencingFrom(fencingHeaders(longest))).toEqual(longest);
+  });
+
   it.each<[string, Record<string, string | string[]>, RegExp]>([
     ['nothing', {}, /"fencing-token" is missing/],
     ['no key', { 'fencing-token': '7' }, /"fencing-key" is missing/],
@@ -86,6 +91,7 @@ describe('fencingHeaders() and fencingFrom()', () => {
     ['no number', { 'fencing-token': '1e9', 'fencing-key': 'k' }, /"fencing-token" is '1e9'.*decimal/],
     ['0', { 'fencing-token': '0', 'fencing-key': 'k' }, /"fencing-token" is '0'/],
     ['a number that is too large', { 'fencing-token': String(2n ** 63n), 'fencing-key': 'k' }, /below 2\^63/],
+    ['a long key', { 'fencing-token': '7', 'fencing-key': 'k'.repeat(2_049) }, /'k{40}…'.*at most 2048 characters/],
     ['bad encoding', { 'fencing-token': '7', 'fencing-key': '%zz' }, /percent-encoded/],
   ])('refuse %s', (_, headers, message) => {
     expect(() => fencingFrom(headers)).toThrow(
