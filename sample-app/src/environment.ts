@@ -25,6 +25,10 @@ export class Environment {
   /** The name of this process in the lock inspector and the job history. */
   @IsNotEmpty()
   INSTANCE = `${hostname()}:${process.pid}`;
+
+  /** The secret with which the payment provider signs its notices. The default is public, so production has none. */
+  @IsNotEmpty()
+  PAYMENT_SECRET = process.env['NODE_ENV'] === 'production' ? '' : 'sample-secret';
 }
 
 export function validateEnvironment(variables: Record<string, unknown>): Environment {

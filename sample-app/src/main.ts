@@ -4,7 +4,8 @@ import { NestFactory } from '@nestjs/core';
 import { AppModule } from './app.module.js';
 import type { Environment } from './environment.js';
 
-const app = await NestFactory.create(AppModule);
+// The signature of a payment notice covers its body as it was sent.
+const app = await NestFactory.create(AppModule, { rawBody: true });
 // On SIGTERM, calls in flight finish and release their locks.
 app.enableShutdownHooks();
 

@@ -56,10 +56,14 @@ class Instance extends ProcessGroup {
   }
 }
 
-/** Sends the README's two payments at once. Only a request that has waited for the other finds the order paid. */
+/**
+ * Sends the README's two payments at once, with different spellings of the ID. Only a request that has waited for the
+ * other finds the order paid.
+ */
 async function expectOneToWait(instances: readonly [Instance, Instance], orderId: string): Promise<void> {
+  const spellings = [orderId, `00${orderId}`];
   const outputs = await Promise.all(
-    instances.map((instance, index) => instance.curl(payments[index]!.replace('/42/', `/${orderId}/`))),
+    instances.map((instance, index) => instance.curl(payments[index]!.replace('/42/', `/${spellings[index]}/`))),
   );
   const outcomes = (lines: string[]) => lines.map((line) => line.replace(/[\d.,]+/, '…')).sort();
   expect(outcomes(outputs)).toEqual(outcomes(blocks('text')[0]!.split('\n')));

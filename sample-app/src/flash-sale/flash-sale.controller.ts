@@ -12,17 +12,20 @@ export class FlashSaleController {
   }
 
   @Post('lock')
-  lock(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
-    return this.sale.buyLocked(item, id);
+  async lock(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
+    await this.sale.requireStrategy(item, 'lock');
+    await this.sale.buyLocked(item, id);
   }
 
   @Post('update')
-  update(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
-    return this.sale.buyByUpdate(item, id);
+  async update(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
+    await this.sale.requireStrategy(item, 'update');
+    await this.sale.buyByUpdate(item, id);
   }
 
   @Post('buckets')
-  buckets(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
-    return this.sale.buyFromBucket(item, id);
+  async buckets(@Param('item') item: string, @Body('id', ParseUUIDPipe) id: string): Promise<void> {
+    await this.sale.requireStrategy(item, 'buckets');
+    await this.sale.buyFromBucket(item, id);
   }
 }

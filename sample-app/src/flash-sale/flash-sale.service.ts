@@ -1,4 +1,4 @@
-import { ConflictException, Injectable } from '@nestjs/common';
+import { ConflictException, Injectable, NotFoundException } from '@nestjs/common';
 import { DistributedLock, LockService } from 'nestjs-distributed-lock';
 import { PaymentRefusedException, PaymentService } from './payment.service.js';
 import { StockRepository } from './stock.repository.js';
@@ -14,6 +14,14 @@ export class FlashSaleService {
 
   remaining(item: string): Promise<number> {
     return this.stock.total(item);
+  }
+
+  /**
+   * Refuses a purchase unless the item is sold with that strategy. A lock excludes only callers that take it, so
+   * {@link buyLocked} would overwrite the stock that {@link buyByUpdate} has changed.
+   */
+  async requireStrategy(item: string, strategy: 'lock' | 'update' | 'buckets'): Promise<void> {
+    if ((await this.stock.strategyOf(item)) !== strategy) throw new NotFoundException('The item is not in this sale');
   }
 
   /** Serializes the purchases of an item across all instances. Each buyer waits for the earlier payments. */

@@ -6,6 +6,11 @@ import { Database } from '../database/database.js';
 export class StockRepository {
   constructor(private readonly db: Database) {}
 
+  async strategyOf(item: string): Promise<string | undefined> {
+    const { rows } = await sql<{ strategy: string }>`SELECT strategy FROM sale WHERE item = ${item}`.execute(this.db);
+    return rows[0]?.strategy;
+  }
+
   async read(item: string): Promise<number> {
     const { rows } = await sql<{ stock: number }>`SELECT stock FROM item WHERE id = ${item}`.execute(this.db);
     return rows[0]?.stock ?? 0;
@@ -43,10 +48,11 @@ export class StockRepository {
     });
   }
 
-  /** Undoes {@link take}, once. */
+  /** Undoes {@link take}, once. The id may be that of another item's purchase, which must stay. */
   async putBack(item: string, purchaseId: string): Promise<void> {
     await this.db.transaction().execute(async (tx) => {
-      const { numAffectedRows } = await sql`DELETE FROM purchase WHERE id = ${purchaseId}`.execute(tx);
+      const { numAffectedRows } = await sql`DELETE FROM purchase
+        WHERE id = ${purchaseId} AND item = ${item}`.execute(tx);
       if (numAffectedRows === 1n) await sql`UPDATE item SET stock = stock + 1 WHERE id = ${item}`.execute(tx);
     });
   }

@@ -1,4 +1,4 @@
-import { Controller, Param, Post } from '@nestjs/common';
+import { Controller, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { DistributedLock } from 'nestjs-distributed-lock';
 import { BankService } from './bank.service.js';
 import { OrderRepository } from './order.repository.js';
@@ -12,10 +12,10 @@ export class OrdersController {
 
   @Post(':orderId/pay')
   @DistributedLock('order:<orderId>')
-  async pay(@Param('orderId') orderId: string): Promise<string> {
+  async pay(@Param('orderId', ParseIntPipe) orderId: number): Promise<string> {
     if (await this.orders.isPaid(orderId)) return 'already paid';
     // The idempotency key prevents a second charge after a crash or a lost lock.
-    await this.bank.charge({ idempotencyKey: orderId });
+    await this.bank.charge({ idempotencyKey: `order-${orderId}` });
     await this.orders.markPaid(orderId);
     return 'paid';
   }

@@ -16,8 +16,8 @@ export class AccountRepository {
     return rows[0].points;
   }
 
-  async hasTransfer(id: string): Promise<boolean> {
-    const { rows } = await sql`SELECT id FROM transfer WHERE id = ${id}`.execute(this.db);
+  async hasTransfer(from: string, id: string): Promise<boolean> {
+    const { rows } = await sql`SELECT id FROM transfer WHERE from_account = ${from} AND id = ${id}`.execute(this.db);
     return rows.length > 0;
   }
 

@@ -1,4 +1,5 @@
 import { Body, Controller, Get, Param, Post } from '@nestjs/common';
+import { AccountDto } from './account.dto.js';
 import { AccountRepository } from './account.repository.js';
 import { SettlementService } from './settlement.service.js';
 import { TransferDto } from './transfer.dto.js';
@@ -13,7 +14,7 @@ export class PointsController {
   ) {}
 
   @Get('accounts/:account')
-  async balance(@Param('account') account: string): Promise<{ points: number }> {
+  async balance(@Param() { account }: AccountDto): Promise<{ points: number }> {
     return { points: await this.accounts.points(account) };
   }
 
@@ -23,7 +24,7 @@ export class PointsController {
   }
 
   @Post('settlements/:account')
-  settle(@Param('account') account: string): Promise<void> {
+  settle(@Param() { account }: AccountDto): Promise<void> {
     return this.settlements.settle(account);
   }
 }

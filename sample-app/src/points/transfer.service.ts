@@ -16,7 +16,7 @@ export class TransferService {
     const { id, from, to, points } = transfer;
     if (from === to) throw new BadRequestException('from and to must be different accounts');
     await this.locks.withLock([lockKey`account:${from}`, lockKey`account:${to}`], async (lock) => {
-      if (await this.accounts.hasTransfer(id)) return;
+      if (await this.accounts.hasTransfer(from, id)) return;
       const source = await this.accounts.points(from);
       const target = await this.accounts.points(to);
       if (source < points) throw new ConflictException(`${from} has fewer than ${points} points`);

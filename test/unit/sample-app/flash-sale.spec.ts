@@ -31,3 +31,10 @@ it('buyByUpdate: the item stays reserved when the outcome of the payment is unkn
   await expect(sale.buyByUpdate('lamp', 'purchase-1')).rejects.toThrow('timeout');
   expect(await left()).toEqual({ stock: 4, sold: 1 });
 });
+
+it("buyByUpdate: a refused payment with the id of another item's purchase adds no stock", async () => {
+  const sale = await saleWhosePaymentFails(new PaymentRefusedException());
+  await new StockRepository(db).take('poster', 'purchase-1');
+  await expect(sale.buyByUpdate('lamp', 'purchase-1')).rejects.toThrow('refused');
+  expect(await left()).toEqual({ stock: 5, sold: 1 });
+});

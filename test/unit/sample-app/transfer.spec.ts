@@ -29,6 +29,12 @@ it.each([
   expect(await balances()).toEqual([100, 100]);
 });
 
+it("a sender cannot use up the id of another sender's transfer", async () => {
+  await app.get(TransferService).transfer({ id: '1', from: 'bob', to: 'ann', points: 1 });
+  await send('bob', 30);
+  expect(await balances()).toEqual([71, 129]);
+});
+
 it('a retried transfer succeeds although the first attempt emptied the account', async () => {
   await send('bob', 100);
   await send('bob', 100);

@@ -58,7 +58,7 @@ async function openParts(
   const report = (event: DemoEvent): void => {
     for (const listener of listeners) listener(event);
   };
-  const env = { DATABASE: database, LOCKS: locks, PARTNER_URL: partnerUrl, NO_COLOR: '1' };
+  const env = { DATABASE: database, LOCKS: locks, PARTNER_URL: partnerUrl, PAYMENT_SECRET: 'unused', NO_COLOR: '1' };
   const sqliteFiles = [database, locks].filter((location) => location.startsWith(folder));
   const cluster = new Cluster(env, sqliteFiles, report);
   onEnd(() => cluster.stopAll());

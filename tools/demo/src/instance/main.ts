@@ -6,6 +6,7 @@ import type { NextFunction, Request, Response } from 'express';
 import { AppModule } from '../../../../sample-app/src/app.module.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
+import { SignatureGuard } from '../../../../sample-app/src/payment-callback/signature.guard.js';
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
 import { lockOptions } from './lock-options.js';
@@ -28,6 +29,9 @@ const moduleRef = await Test.createTestingModule({ imports: [AppModule, FlawedMo
   .useValue(partner)
   .overrideProvider(JobRunRepository)
   .useClass(TickReportingRepository)
+  // The scenarios compare the layers behind the guard, and send unsigned notices to each of them.
+  .overrideGuard(SignatureGuard)
+  .useValue({ canActivate: () => true })
   .compile();
 
 const app = moduleRef.createNestApplication();

@@ -45,9 +45,9 @@ export const flashSale: Play = {
     const kills = protection === 'lock-holder-killed';
     const strategy = kills ? 'lock' : protection;
     run.step('Warming up (not counted)');
-    await buy(run, await newItem(run, 0), strategy, WARM_UP);
+    await buy(run, await newItem(run, strategy, 0), strategy, WARM_UP);
 
-    const item = await newItem(run, stock, protection === 'buckets' ? BUCKETS : undefined);
+    const item = await newItem(run, strategy, stock);
     run.watch({
       locks: [`stock:${item}`],
       data: async () => {
@@ -88,9 +88,10 @@ export const flashSale: Play = {
   },
 };
 
-async function newItem({ db }: Run, stock: number, buckets?: number): Promise<string> {
+async function newItem({ db }: Run, strategy: string, stock: number): Promise<string> {
   const item = `item-${randomUUID().slice(0, 8)}`;
-  const parts = buckets === undefined ? [item] : Array.from({ length: buckets }, (_, index) => `${item}/${index}`);
+  await sql`INSERT INTO sale (item, strategy) VALUES (${item}, ${strategy})`.execute(db);
+  const parts = strategy === 'buckets' ? Array.from({ length: BUCKETS }, (_, index) => `${item}/${index}`) : [item];
   for (const id of parts) {
     await sql`INSERT INTO item (id, stock) VALUES (${id}, ${stock / parts.length})`.execute(db);
   }
