@@ -99,13 +99,14 @@ it.each(['README.md', 'README.zh-CN.md'])('%s: two instances pay an order one af
   addToAppModule(module);
   edit('src/main.ts', /await app\.listen\(/, (listen) => main + listen);
   const instances = [await startInstance(start), await startInstance(start)] as const;
-  const pay = async ({ url }: Instance) => (await fetch(url + route, { method: 'POST' })).status;
+  const pay = async ({ url }: Instance, path = route) => (await fetch(url + path, { method: 'POST' })).status;
   const redis = new Redis(redisUrl);
   cleanups.push(async () => redis.disconnect());
   const exists = (key: string) => until(async () => (await redis.exists(key)) === 1);
 
   const began = performance.now();
-  const payments = Promise.all(instances.map(pay));
+  // Another spelling of the ID must not avoid the lock.
+  const payments = Promise.all([pay(instances[0]), pay(instances[1], route.replace('/7/', '/007/'))]);
   await exists('{lock::order:7}:queue');
   expect(await payments).toEqual([201, 201]);
   // Each takes three seconds. A slow machine cannot fail a lower bound.
@@ -162,8 +163,9 @@ it("passes the scaffold's e2e test with the first recipe and no Redis only with 
   const [spec, module] = ['test/app.e2e-spec.ts', 'src/app.module.ts'];
   const originals = [spec, module].map((file) => [file, readFileSync(sandbox.path('shop', file))] as const);
   const recipe = quickStart.paymentRecipe.replace('localhost:6379', `127.0.0.1:${await freePort()}`);
-  const nest = "import { Injectable, Module } from '@nestjs/common';\n";
-  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + recipe);
+  const nest = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';\n";
+  const guard = 'class SignatureGuard { canActivate = () => false; }\n';
+  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + guard + recipe);
   edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
   const { code } = examples('ts').find(({ code }) => code.includes('overrideProvider(LOCK_MODULE_OPTIONS)'))!;
   const [imports, statement] = code.split('\n\n');

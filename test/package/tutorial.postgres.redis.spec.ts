@@ -71,6 +71,7 @@ async function follow(blocks: readonly Example[]): Promise<void> {
     );
     switch (block.language) {
       case 'ts':
+      case 'js':
         writeFileSync(sandbox.path('shop', /^\/\/ (\S+)\n/.exec(code)![1]!), code);
         break;
       case 'diff':

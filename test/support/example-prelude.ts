@@ -10,6 +10,7 @@ import type { Observable } from 'rxjs';
 import type { DataSource } from 'typeorm';
 
 export {
+  Body,
   Catch,
   ConflictException,
   Controller,
@@ -18,7 +19,10 @@ export {
   Module,
   NotFoundException,
   Param,
+  ParseIntPipe,
+  ParseUUIDPipe,
   Post,
+  UseGuards,
   UseInterceptors,
   type ArgumentsHost,
   type ExceptionFilter,
@@ -93,6 +97,7 @@ export declare class ConfigService {
 }
 export declare function Transactional(): MethodDecorator;
 export declare class TransactionInterceptor {}
+export declare class SignatureGuard {}
 
 export declare class OrderService {
   pay(orderId: string): Promise<void>;

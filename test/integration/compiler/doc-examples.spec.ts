@@ -26,11 +26,12 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
+    declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
     declare class Mailer { sendCode(userId: number): Promise<void> }`,
   'docs/guides/nest.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
-    declare const id: number; declare const url: string;`,
+    declare const id: number; declare const url: string; declare class InternalServiceGuard {}`,
   'docs/guides/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
     declare const myStore: (options: { url: string; commandTimeout?: number }) => LockStore; declare const url: string;
     declare const server: { stop(): void; continue(): void };`,

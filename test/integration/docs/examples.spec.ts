@@ -110,8 +110,8 @@ const done = async (): Promise<void> => undefined;
 const order = { id: 7, sku: 'tea', orderId: '7', items: [] };
 /** What methods are called with, by the names of their parameters. */
 const ARGUMENTS: Readonly<Record<string, unknown>> = {
-  ...{ orderId: '7', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, token: 't', notice: { id: 'n1' } },
-  ...{ order, dto: order, event: order, command: order, job: { data: order } },
+  ...{ orderId: '7', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, token: 't' },
+  ...{ notice: { id: 'n1', orderId: 7 }, order, dto: order, event: order, command: order, job: { data: order } },
 };
 
 /** What the prelude declares without saying where it comes from. */
@@ -123,6 +123,9 @@ function declared(locks: LockService): Record<string, unknown> {
   @Module({ providers: [ConfigService], exports: [ConfigService] })
   class ConfigModule {}
   class Declared {}
+  class SignatureGuard {
+    canActivate = () => false;
+  }
   class OrderService {
     @DistributedLock('order:<orderId>', { wait: '5s' })
     async pay(orderId: string): Promise<string> {
@@ -141,6 +144,7 @@ function declared(locks: LockService): Record<string, unknown> {
       dataSource,
       ConfigService,
       ConfigModule,
+      SignatureGuard,
       id: 1,
       from: 1,
       to: 2,

@@ -5,7 +5,7 @@ import { Controller, UseFilters, type Type } from '@nestjs/common';
 import { GrpcMethod, RpcException } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { DistributedLock, LockModule, LockService } from 'nestjs-distributed-lock';
-import { testLocks } from 'nestjs-distributed-lock/testing';
+import { manualClock, testLocks, type ManualClock } from 'nestjs-distributed-lock/testing';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
 import { ErrorLog, keysOf } from '../../support/nest/application.js';
@@ -36,7 +36,11 @@ async function classesOfGuide() {
   return (run as () => Promise<Record<'GrpcFilter' | 'OrdersController' | 'FilesService' | 'FilesController', Type>>)();
 }
 
-async function start({ wait = 60_000, loader = { longs: String } as object } = {}) {
+async function start({
+  wait = 60_000,
+  loader = { longs: String } as object,
+  clock = undefined as ManualClock | undefined,
+} = {}) {
   const { GrpcFilter, OrdersController, FilesService, FilesController } = await classesOfGuide();
 
   @Controller()
@@ -56,7 +60,7 @@ async function start({ wait = 60_000, loader = { longs: String } as object } = {
     }
   }
 
-  const [store, log, grpc] = [testLocks(), new ErrorLog(), await grpcEndpoint(DEFINITIONS)];
+  const [store, log, grpc] = [testLocks(clock && { clock }), new ErrorLog(), await grpcEndpoint(DEFINITIONS)];
   const module = await Test.createTestingModule({
     imports: [LockModule.forRoot({ ...store.options, wait })],
     controllers: [OrdersController, FilesController, OtherHandlers],
@@ -79,9 +83,9 @@ async function start({ wait = 60_000, loader = { longs: String } as object } = {
     error ? { code: error.code, details: error.details } : reply;
   const call = (name: string) =>
     new Promise((resolve) => grpc.method('Orders', name)({ id: ID }, (...args) => resolve(resultOf(args[0], args[1]))));
-  const upload = (name: string, size: number) => {
+  const upload = (id: string, size: number) => {
     const metadata = new Metadata();
-    metadata.set('name', name);
+    metadata.set('id', id);
     metadata.set('size', String(size));
     let respond!: (result: unknown) => void;
     const result = new Promise((resolve) => (respond = resolve));
@@ -127,34 +131,48 @@ it("does not alter the handler's own exception", async () => {
 
 it('runs the uploads of a file one at a time, and loses no chunk that arrives during the wait', async () => {
   const { upload, store, waiting, free } = await start();
-  const first = upload('a', 3);
+  const first = upload('7', 3);
   first.send(1);
-  await until(() => store.held('file:a'));
-  const others = [upload('a', 100_000), upload('a', 100_000)];
+  await until(() => store.held('file:7'));
+  const others = [upload('7', 100_000), upload('007', 100_000)];
   for (const { send, stream } of others) {
     for (let chunk = 0; chunk < 100; chunk += 1) send(1_000);
     stream.end();
   }
-  await until(async () => (await waiting('file:a')) === 2);
+  await until(async () => (await waiting('file:7')) === 2);
   first.send(2);
   first.stream.end();
   const results = await Promise.all([first, ...others].map(({ result }) => result));
   expect(results).toEqual([{ size: 3 }, { size: 100_000 }, { size: 100_000 }]);
-  expect(await free('file:a')).toBe(true);
+  expect(await free('file:7')).toBe(true);
 });
 
 it('fails a running and a waiting upload that are cancelled, and frees their key', async () => {
   const { upload, log, waiting, free } = await start();
-  const uploads = [upload('a', 2), upload('a', 2)];
+  const uploads = [upload('7', 2), upload('7', 2)];
   for (const { send } of uploads) send(1);
-  await until(async () => (await waiting('file:a')) === 1);
+  await until(async () => (await waiting('file:7')) === 1);
   for (const { stream } of uploads) stream.cancel();
-  await until(async () => log.errors.length === 2 && free('file:a'));
+  await until(async () => log.errors.length === 2 && free('file:7'));
 });
 
-it('refuses a contended upload, and one without a name', async () => {
+it('ends the upload of an idle client after maxHold, and frees its key', async () => {
+  const clock = manualClock();
+  const { upload, store } = await start({ clock });
+  const idle = upload('7', 2);
+  idle.send(1);
+  await until(() => store.held('file:7'));
+  await clock.advance(5 * 60_000);
+  expect(await idle.result).toMatchObject({ code: status.INTERNAL });
+  const next = upload('7', 1);
+  next.send(1);
+  next.stream.end();
+  expect(await next.result).toEqual({ size: 1 });
+});
+
+it('refuses a contended upload, and one without a valid ID', async () => {
   const { upload, store } = await start({ wait: 0 });
-  store.contend('file:a');
-  expect(await upload('a', 0).result).toEqual({ code: status.ABORTED, details: 'Locked' });
-  expect(await upload('', 0).result).toMatchObject({ code: status.INTERNAL });
+  store.contend('file:7');
+  expect(await upload('7', 0).result).toEqual({ code: status.ABORTED, details: 'Locked' });
+  expect(await upload('x', 0).result).toMatchObject({ code: status.INTERNAL });
 });

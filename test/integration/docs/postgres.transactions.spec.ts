@@ -4,7 +4,7 @@ import { EntitySchema, MikroORM, RequestContext } from '@mikro-orm/postgresql';
 import * as common from '@nestjs/common';
 import { APP_INTERCEPTOR } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, LockInterceptor, LockKey, LockModule, LockService } from 'nestjs-distributed-lock';
+import { DistributedLock, LockInterceptor, lockKey, LockKey, LockModule, LockService } from 'nestjs-distributed-lock';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { lockInTransaction } from 'nestjs-distributed-lock/transaction';
 import pg from 'pg';
@@ -295,5 +295,24 @@ describe('a transaction interceptor', () => {
     const TransactionInterceptor = await load('class TransactionInterceptor');
     const module = await load('APP_INTERCEPTOR', edit, { TransactionInterceptor });
     expect(await twoCalls(await route('/decorated', [], [module]))).toEqual(outcomes);
+  });
+});
+
+it('reserve() locks a list of 50 items, and refuses a longer one before it takes a lock', async () => {
+  const example = examples('ts').find(({ code }) => code.includes('function reserve('))!;
+  const scope = { ...common, lockInTransaction, lockKey };
+  const reserve = await (
+    runnable({ ...example, code: `${example.code}return reserve;` }, scope) as () => Promise<
+      (tx: EntityManager, skus: string[], write: () => Promise<void>) => Promise<void>
+    >
+  )();
+  const skus = (length: number) => Array.from({ length }, (_, index) => `<sku${index}>`);
+  const write = async (): Promise<void> => undefined;
+  await dataSource.transaction(async (manager) => {
+    const held = () => manager.query("SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()");
+    await expect(reserve(manager, skus(51), write)).rejects.toMatchObject({ status: 400 });
+    expect(await held()).toHaveLength(0);
+    await reserve(manager, skus(50), write);
+    expect(await held()).toHaveLength(50);
   });
 });

@@ -2,10 +2,11 @@
 // others.
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
-import { NotFoundException, type INestApplication, type Type } from '@nestjs/common';
+import * as common from '@nestjs/common';
+import { NotFoundException, type ExecutionContext, type INestApplication, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { Queue } from 'bullmq';
-import { lockKey, LockService } from 'nestjs-distributed-lock';
+import { DistributedLock, lockKey, LockService } from 'nestjs-distributed-lock';
 import { IdempotencyService } from 'nestjs-distributed-lock/idempotency';
 import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
@@ -15,6 +16,7 @@ import { examples, importAll, importedNames, runnable } from '../../support/docu
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { lockModule } from '../../support/nest/application.js';
 import { until } from '../../support/time.js';
 
 const cleanUps: (() => unknown)[] = [];
@@ -34,6 +36,7 @@ beforeAll(async () => {
   }).initialize();
   cleanUps.push(() => dataSource.destroy());
   await dataSource.query('DROP SCHEMA IF EXISTS guides CASCADE; CREATE SCHEMA guides');
+  for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
 }, 90_000);
 afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
 afterAll(async () => {
@@ -52,7 +55,7 @@ async function load(guide: string, text = ''): Promise<Record<string, Type>> {
   return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
 }
 
-async function start(root: Type): Promise<INestApplication> {
+async function start(root: Type | common.DynamicModule): Promise<INestApplication> {
   const database = {
     module: class {},
     global: true,
@@ -78,6 +81,13 @@ it('idempotency.md: another instance replays the refund of an order, but not for
   expect((await post(other, '/orders/8/refund').expect(201)).body.refundId).not.toBe(body.refundId);
 });
 
+it('idempotency.md: no other spelling of an ID gets a second refund', async () => {
+  const app = await startGuide('idempotency');
+  const { body } = await post(app, '/orders/9/refund').expect(201);
+  for (const id of ['09', '009']) await post(app, `/orders/${id}/refund`).expect(201, body);
+  for (const id of ['+9', '9%20', '9.0', '0x9']) await post(app, `/orders/${id}/refund`).expect(400);
+});
+
 it('idempotency.md: two instances share the records in the database of an injected DataSource', async () => {
   const [one, other] = [
     await startGuide('idempotency', '[DataSource]'),
@@ -89,7 +99,6 @@ it('idempotency.md: two instances share the records in the database of an inject
 });
 
 it('idempotency.md: a payment that arrives before its order is applied when it is redelivered', async () => {
-  for (const statement of postgresSchema({ feature: 'once' })) await dataSource.query(statement);
   await dataSource.query('CREATE TABLE orders (id int, paid boolean)');
   const example = exampleOf('idempotency', 'SET paid');
   const scope = { dataSource, lockKey, onceInTransaction, NotFoundException, id: 7 };
@@ -99,6 +108,31 @@ it('idempotency.md: a payment that arrives before its order is applied when it i
   await Promise.all([deliver(), deliver(), deliver()]);
   expect(await dataSource.query('SELECT paid FROM orders')).toEqual([{ paid: true }]);
 });
+
+it.each(['docs/concepts/three-layers.md', 'docs/zh/three-layers.md'])(
+  '%s: a forged notice does not use up the ID of the real one',
+  async (page) => {
+    class SignatureGuard {
+      canActivate = (context: ExecutionContext) => context.switchToHttp().getRequest().headers.signature === 'valid';
+    }
+    await dataSource.query('DROP TABLE IF EXISTS shipment; CREATE TABLE shipment (order_id int UNIQUE)');
+    const example = examples('ts').find(({ file }) => file === page)!;
+    const Payments = runnable(example, {
+      ...common,
+      DistributedLock,
+      lockKey,
+      onceInTransaction,
+      SignatureGuard,
+    }) as Type;
+    common.Controller()(Payments);
+    const app = await start({ module: class {}, imports: [lockModule()], controllers: [Payments] });
+    Object.assign(app.get(Payments), { dataSource });
+
+    await post(app, '/payments').send({ id: page, orderId: 1 }).expect(403);
+    await post(app, '/payments').set('signature', 'valid').send({ id: page, orderId: 7 }).expect(201);
+    expect(await dataSource.query('SELECT order_id FROM shipment')).toEqual([{ order_id: 7 }]);
+  },
+);
 
 it('migrating.md: the decorator and withLock() lock the same key', async () => {
   const { AppModule, OrderService } = await load('migrating');
@@ -120,6 +154,7 @@ it('detach.md: the key stays locked until the worker has run', async () => {
   await queue.pause();
   await post(app, '/exports/7').expect(201);
   await post(app, '/exports/7').expect(423);
+  await post(app, '/exports/007').expect(423);
   await queue.resume();
   await until(async () => (await queue.getCompletedCount()) === 1);
   expect(await app.get(LockService).list({ prefix: 'export:' })).toEqual([]);

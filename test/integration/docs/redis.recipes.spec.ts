@@ -6,11 +6,14 @@ import {
   Param,
   ParseIntPipe,
   Post,
+  Req,
+  UseGuards,
   type INestApplication,
   type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
+import type { IncomingMessage } from 'node:http';
 import request from 'supertest';
 import { DistributedLock, lockKey, LockModule, LockService } from '../../../lib/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
@@ -20,10 +23,10 @@ import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 
 class Catalog {}
-class Shop {}
+class Carts {}
 class Mailer {}
-const NEST = { Controller, Injectable, Module, Param, ParseIntPipe, Post };
-const SCOPE = { ...NEST, DistributedLock, lockKey, LockModule, LockService, redisStore, Redis, Catalog, Shop, Mailer };
+const NEST = { Controller, Injectable, Module, Param, ParseIntPipe, Post, Req, UseGuards };
+const SCOPE = { ...NEST, DistributedLock, lockKey, LockModule, LockService, redisStore, Redis, Catalog, Carts, Mailer };
 
 let server: RedisServer;
 let redis: Redis;
@@ -59,13 +62,22 @@ async function start(name: string, provide: Type, useValue: object): Promise<Typ
       .setLogger(silent)
       .compile();
     const app = module.createNestApplication();
+    app.use((request: IncomingMessage, _response: unknown, next: () => void) => {
+      Object.assign(request, { user: { id: Number(request.headers['x-user']) } });
+      next();
+    });
     apps.push(app);
     await app.listen(0, '127.0.0.1');
   }
   return recipe;
 }
 
-const post = (instance: number, path: string) => request(apps[instance]!.getHttpServer()).post(path);
+const OWNER = 7;
+const STRANGER = 8;
+
+/** Sends a request as an authenticated user. */
+const post = (instance: number, path: string, user = OWNER) =>
+  request(apps[instance]!.getHttpServer()).post(path).set('x-user', String(user));
 
 function gate() {
   let open!: () => void;
@@ -74,7 +86,7 @@ function gate() {
 }
 
 it('the transfer recipe holds both keys, and opposite transfers do not deadlock', async () => {
-  const recipe = await start('TransferService', Shop, {});
+  const recipe = await start('TransferService', Carts, {});
   const services = apps.map((app) => app.get<{ transfer(...args: unknown[]): Promise<void> }>(recipe));
   const keys: string[] = [];
   for (const app of apps) app.get(LockService).on('acquired', ({ key }) => void keys.push(key));
@@ -120,10 +132,12 @@ describe('the cache recipe', () => {
 });
 
 describe('the double-submit recipe', () => {
+  const belongsTo = async (_cartId: number, userId: number) => userId === OWNER;
+
   it('rejects a duplicate while the first request runs', async () => {
     const { open, opened } = gate();
     const charge = jest.fn(() => opened);
-    await start('CheckoutController', Shop, { charge });
+    await start('CheckoutController', Carts, { belongsTo, charge });
     const first = post(0, '/carts/7/checkout').then(({ status }) => status);
     await until(() => charge.mock.calls.length === 1);
     await post(0, '/carts/7/checkout').expect(423);
@@ -135,11 +149,18 @@ describe('the double-submit recipe', () => {
 
   it('rejects a duplicate right after the first request, but not another cart', async () => {
     const charge = jest.fn();
-    await start('CheckoutController', Shop, { charge });
+    await start('CheckoutController', Carts, { belongsTo, charge });
     await post(0, '/carts/7/checkout').expect(201);
     await post(1, '/carts/7/checkout').expect(423);
+    await post(1, '/carts/007/checkout').expect(423);
     await post(1, '/carts/8/checkout').expect(201);
-    expect(charge.mock.calls).toEqual([['7'], ['8']]);
+    expect(charge.mock.calls).toEqual([[7], [8]]);
+  });
+
+  it("does not let a stranger block the owner's cart", async () => {
+    await start('CheckoutController', Carts, { belongsTo, charge: jest.fn() });
+    await post(0, '/carts/7/checkout', STRANGER).expect(403);
+    await post(1, '/carts/7/checkout').expect(201);
   });
 });
 
@@ -148,23 +169,23 @@ describe('the cool-down recipe', () => {
     const sendCode = jest.fn();
     await start('VerificationController', Mailer, { sendCode });
     const startedAt = performance.now();
-    await post(0, '/users/7/verification-code').expect(201);
+    await post(0, '/account/verification-code').expect(201);
     // The response does not wait until the lease has been extended from the ttl of 30 s to minHold.
     await until(async () => (await redis.pttl('{lock::verification-code:7}')) > 30_000);
 
     for (const instance of [0, 1]) {
-      const { headers } = await post(instance, '/users/007/verification-code').expect(423);
+      const { headers } = await post(instance, '/account/verification-code').expect(423);
       const elapsed = (performance.now() - startedAt) / 1000;
       expect(Number(headers['retry-after'])).toBeGreaterThanOrEqual(60 - elapsed);
       expect(Number(headers['retry-after'])).toBeLessThanOrEqual(60);
     }
-    await post(1, '/users/8/verification-code').expect(201);
+    await post(1, '/account/verification-code', STRANGER).expect(201);
     expect(sendCode.mock.calls).toEqual([[7], [8]]);
   });
 
   it('also applies after the method has thrown', async () => {
     await start('VerificationController', Mailer, { sendCode: () => Promise.reject(new Error('mail server down')) });
-    await post(0, '/users/7/verification-code').expect(500);
-    await post(1, '/users/7/verification-code').expect(423);
+    await post(0, '/account/verification-code').expect(500);
+    await post(1, '/account/verification-code').expect(423);
   });
 });

@@ -1,11 +1,14 @@
-// Runs the webhook example of the idempotency guide, with signed deliveries to two instances.
+// Runs the webhook examples of the idempotency guide and the README, with signed deliveries to two instances.
 import { afterAll, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
 import {
+  Body,
   Controller,
   Headers,
   Injectable,
+  Module,
   NotFoundException,
   Post,
+  UseGuards,
   type INestApplication,
   type ModuleMetadata,
   type NestInterceptor,
@@ -21,7 +24,7 @@ import { Webhook } from 'standardwebhooks';
 import request from 'supertest';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
+import { examples, importAll, importedNames, runnable, type Example } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { Gate } from '../../support/time.js';
 
@@ -52,21 +55,26 @@ async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[])
   return app;
 }
 
-/** Starts an instance of the example. */
+async function classesOf(example: Example, given: object = {}): Promise<Record<string, Type>> {
+  const scope = { ...given, ...(await importAll(importedNames(example.code))) };
+  return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
+}
+
+const guide = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;
+const config = { provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) };
+
+/** Starts an instance of the guide's example. */
 async function start(...interceptors: NestInterceptor[]): Promise<INestApplication> {
-  const example = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;
-  const load = runnable(example, await importAll(importedNames(example.code))) as () => Promise<Record<string, Type>>;
-  const { WebhooksController } = await load();
-  const config = { provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) };
+  const { WebhooksController } = await classesOf(guide);
   const app = await listen({ controllers: [WebhooksController!], providers: [config] }, interceptors);
   Object.assign(app.get(WebhooksController!), { markPaid });
   return app;
 }
 
-async function deliver(app: INestApplication, secret = SECRET): Promise<number> {
-  const [body, now] = [JSON.stringify({ orderId: '7' }), new Date()];
+async function deliver(app: INestApplication, secret = SECRET, path = '/webhooks/payments'): Promise<number> {
+  const [body, now] = [JSON.stringify({ id, orderId: '7' }), new Date()];
   const { status } = await request(app.getHttpServer())
-    .post('/webhooks/payments')
+    .post(path)
     .type('json')
     .set('webhook-id', id)
     .set('webhook-timestamp', String(Math.floor(now.getTime() / 1_000)))
@@ -89,6 +97,23 @@ it('a forged request neither blocks the payment nor receives its response', asyn
   expect([await deliver(app, forged), await deliver(app), await deliver(app, forged)]).toEqual([401, 201, 401]);
   expect(markPaid).toHaveBeenCalledTimes(1);
 });
+
+it.each(['README.md', 'README.zh-CN.md'])(
+  "%s: with the guide's guard, a forged notice is not recorded",
+  async (page) => {
+    const example = examples('ts').find(({ file, code }) => file === page && code.includes('onPaid'))!;
+    const code = example.code.replace(/onPaid\(.*\{$/m, '$& await markPaid(event.id);');
+    const { SignatureGuard } = await classesOf(guide);
+    const given = { Body, Controller, Module, Post, UseGuards, SignatureGuard, markPaid };
+    const { PaymentController } = await classesOf({ ...example, code }, given);
+    const app = await listen({ controllers: [PaymentController!], providers: [config] }, []);
+
+    expect(await deliver(app, randomBytes(24).toString('base64'), '/payments')).toBe(401);
+    expect(markPaid).not.toHaveBeenCalled();
+    expect([await deliver(app, SECRET, '/payments'), await deliver(app, SECRET, '/payments')]).toEqual([201, 201]);
+    expect(markPaid.mock.calls).toEqual([[id]]);
+  },
+);
 
 it.each([
   ['completes does not run again', () => undefined, 410, 1],

@@ -196,7 +196,11 @@ if (hasServer('postgres')) {
     }
 
     it('docs/safety.md: writes through another service, which refuses a stale caller', async () => {
-      const classes = await run(example('docs/safety.md', '@Controller'), { DataSource });
+      let isInternal = true;
+      class InternalServiceGuard {
+        canActivate = () => isInternal;
+      }
+      const classes = await run(example('docs/safety.md', '@Controller'), { DataSource, InternalServiceGuard });
       const module = await Test.createTestingModule({
         controllers: Object.values(classes as Record<string, common.Type>),
         providers: [{ provide: DataSource, useValue: dataSource }],
@@ -208,6 +212,8 @@ if (hasServer('postgres')) {
       const caller = example('docs/safety.md', 'fencingHeaders');
       await run(caller, { url });
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
+      isInternal = false;
+      await expect(run(caller, { url, lock: { ...lock, fencingToken: 2n ** 62n } })).rejects.toThrow('status 403');
       expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
     });
 

@@ -1,0 +1,70 @@
+// Examples are copied onto public routes. The specs of their pages also send other spellings and forged notices.
+import { expect, it } from '@jest/globals';
+import * as common from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import * as library from 'nestjs-distributed-lock';
+import { fakeLockService, testLocks, withTestLocks } from 'nestjs-distributed-lock/testing';
+import { randomUUID } from 'node:crypto';
+import request from 'supertest';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { examples, runnable } from '../../support/documentation.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+
+const HOLDER = 'web-1:4711';
+const cleanUps = useCleanUps();
+
+function load(page: string, text: string) {
+  const example = examples('ts').find(({ file, code }) => file === page && code.includes(text))!;
+  return runnable(example, { ...common, ...library });
+}
+
+async function serve(controller: common.Type, ...filters: common.ExceptionFilter[]) {
+  const locks = testLocks();
+  const imports = [library.LockModule.forRoot({ ...locks.options, wait: 0 })];
+  common.Controller()(controller);
+  const module = await Test.createTestingModule({ imports, controllers: [controller] })
+    .setLogger(silent)
+    .compile();
+  const app = module.createNestApplication().useGlobalFilters(...filters);
+  cleanUps.push(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  return { locks, post: (path: string) => request(app.getHttpServer()).post(path) };
+}
+
+it('no example takes a key from a parameter of a request without a pipe', () => {
+  const handlers = examples('ts').filter(({ code }) => /@(DistributedLock|Idempotent)\(/.test(code));
+  const unparsed = handlers.filter(({ code }) => /@(Param|Query|Body|MessageBody|Payload)\('\w+'\)/.test(code));
+  expect(unparsed.map(({ file, line }) => `${file}:${line}`)).toEqual([]);
+  expect(handlers.filter(({ code }) => code.includes('ParseIntPipe)')).length).toBeGreaterThan(8);
+});
+
+it.each(['docs/reference/keys.md', 'docs/zh/keys.md'])('%s: no spelling of a UUID avoids its lock', async (page) => {
+  const { locks, post } = await serve(load(page, 'coupon') as common.Type);
+  const id = randomUUID();
+  locks.contend(`coupon:${id}`);
+  await post(`/coupons/${id.toUpperCase()}/redeem`).expect(423);
+  for (const other of [id.replaceAll('-', ''), `%7B${id}%7D`]) await post(`/coupons/${other}/redeem`).expect(400);
+});
+
+it.each(['docs/reference/options.md', 'docs/zh/options.md'])('%s: the fallback hides the holder', async (page) => {
+  const locks = testLocks();
+  const Reports = load(page, 'onContended: (') as new () => { report(id: number): Promise<string> };
+  const reports = withTestLocks(new Reports(), fakeLockService(locks.options));
+  locks.contend('report:7', HOLDER);
+  expect(await reports.report(7)).toBe('7 is being generated');
+});
+
+it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
+  class Orders {
+    @common.Post()
+    @library.DistributedLock('internal-name')
+    async pay(): Promise<void> {}
+  }
+  const { BusyFilter } = await (
+    load('docs/guides/nest.md', 'BusyFilter') as () => Promise<Record<string, common.Type>>
+  )();
+  const { locks, post } = await serve(Orders, new BusyFilter!());
+  locks.contend('internal-name', HOLDER);
+  const { text } = await post('/').expect(409);
+  expect(text).not.toMatch(new RegExp(`internal-name|${HOLDER}`));
+});
