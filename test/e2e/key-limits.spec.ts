@@ -4,6 +4,7 @@ import { Body, Controller, Post, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { DatabaseSync } from '@photostructure/sqlite';
 import fc from 'fast-check';
+import { inspect } from 'node:util';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { encodeHandle } from '../../lib/core/engine/transfer.js';
@@ -168,7 +169,7 @@ describe('the length of a key', () => {
       const error = await failureOf((async () => use(keyOf(length), app))());
       expect(error).toBeInstanceOf(LockKeyError);
       expect(error.message).toMatch(/'k{40}…' has (2049|999999|1000000) characters.* at most 2048 .* hash/);
-      expect(JSON.stringify({ ...error, stack: error.stack })).not.toContain(keyOf(41));
+      expect(inspect(error)).not.toContain(keyOf(41));
     }
     expect(work).not.toHaveBeenCalled();
   });

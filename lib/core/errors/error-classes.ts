@@ -116,8 +116,8 @@ export class LockLostError extends PlainLockError {
 }
 
 /**
- * The key is invalid, has more than 2,048 characters or could not be derived from the arguments, or a call has more than
- * 1,000 keys. Nothing was locked, and the callback did not run.
+ * The key is invalid, has more than 2,048 characters or could not be derived from the arguments, or a call has more
+ * than 1,000 keys. Nothing was locked, and the callback did not run.
  */
 export class LockKeyError extends PlainLockError {
   readonly code = LockErrorCode.Key;
