@@ -308,13 +308,13 @@ describe.each(platforms.slice(0, 2))('a route on %s', (_, { adapter }) => {
     setFlagsFromString('--expose-gc');
     const collect = runInNewContext('gc') as () => void;
     const { post } = await serve();
-    async function heapAfter(round: string): Promise<number> {
-      for (const index of keysOf(100)) await post(path, { id: `${round}${index}`.padEnd(100_000, '%') });
+    async function heapAfter(requests: number): Promise<number> {
+      for (const index of keysOf(requests)) await post(path, { id: `${requests}${index}`.padEnd(100_000, '%') });
       collect();
       return process.memoryUsage().heapUsed;
     }
     // The first round also compiles the code. To keep the keys of the second takes 10 MB or more.
-    const warm = await heapAfter('first');
-    expect((await heapAfter('second')) - warm).toBeLessThan(5_000_000);
+    const warm = await heapAfter(20);
+    expect((await heapAfter(100)) - warm).toBeLessThan(5_000_000);
   });
 });

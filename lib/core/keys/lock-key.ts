@@ -169,6 +169,18 @@ function percentEscape(character: string): string {
  *   `lockKey` is not used as a tag
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
+  return (tags.get(literals) ?? compileTag(literals))(values);
+}
+
+type BuildKey = (values: readonly KeyValue[]) => string;
+
+/**
+ * The compiled uses of {@link lockKey}. A key function calls it for every item of a client's list before the list can
+ * be refused, and to analyse the literals each time would block the event loop eight times as long.
+ */
+const tags = new WeakMap<TemplateStringsArray, BuildKey>();
+
+function compileTag(literals: TemplateStringsArray): BuildKey {
   if (!Array.isArray(literals) || !('raw' in literals)) {
     throw new LockKeyError(
       `lockKey() was called with ${show(literals)}, but is a tag: write lockKey\`order:\${id}\`, without parentheses. Nothing was locked.`,
@@ -176,13 +188,18 @@ export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyV
   }
   const callSite = `lockKey\`${literals.join('${…}')}\``;
   refuseEmptySegment(literals, callSite);
-  let key = literals[0] as string;
-  values.forEach((value, index) => {
-    const next = literals[index + 1] as string;
-    if (next === '' && index < values.length - 1) throw missingSeparatorError(callSite);
-    key += valueEncoder(next)(value, `value ${index + 1}`, callSite) + next;
-  });
-  return checkLength(key, 'the key', callSite);
+  const [start = '', ...rest] = literals as readonly string[];
+  if (rest.slice(0, -1).includes('')) throw missingSeparatorError(callSite);
+  const parts = rest.map((next, index) => ({ next, name: `value ${index + 1}`, encode: valueEncoder(next) }));
+  const build: BuildKey = (values) => {
+    const key = parts.reduce(
+      (text, { next, name, encode }, index) => text + encode(values[index], name, callSite) + next,
+      start,
+    );
+    return checkLength(key, 'the key', callSite);
+  };
+  tags.set(literals, build);
+  return build;
 }
 
 /** Rejects a key with an empty segment. Only the literal parts need checking, because a value is never empty. */

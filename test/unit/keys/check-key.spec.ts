@@ -35,3 +35,17 @@ describe('a key built by the application', () => {
 it('refuses a sparse array', () => {
   expect(() => checkKeys(new Array(1), 'withLock()')).toThrow('the key is undefined');
 });
+
+it('lockKey analyses its literals once, however many items of a list it is called for', () => {
+  let reads = 0;
+  const literals = new Proxy(((parts: TemplateStringsArray, _: string) => parts)`stock:${''}`, {
+    get(target, property) {
+      reads += 1;
+      return Reflect.get(target, property) as unknown;
+    },
+  });
+  expect(lockKey(literals, 'a')).toBe('stock:a');
+  reads = 0;
+  expect([lockKey(literals, 'b:c'), lockKey(literals, 'd:e')]).toEqual(['stock:b%3Ac', 'stock:d%3Ae']);
+  expect(reads).toBe(0);
+});
