@@ -16,9 +16,10 @@ export class AccountRepository {
     return rows[0].points;
   }
 
-  async hasTransfer(from: string, id: string): Promise<boolean> {
-    const { rows } = await sql`SELECT id FROM transfer WHERE from_account = ${from} AND id = ${id}`.execute(this.db);
-    return rows.length > 0;
+  async findTransfer(from: string, id: string): Promise<Pick<TransferDto, 'to' | 'points'> | undefined> {
+    const { rows } = await sql<{ to: string; points: number }>`SELECT to_account AS "to", points FROM transfer
+      WHERE from_account = ${from} AND id = ${id}`.execute(this.db);
+    return rows[0];
   }
 
   /** Records a transfer and overwrites the balances. The caller must hold the locks of both accounts. */

@@ -16,7 +16,9 @@ export class TransferService {
     const { id, from, to, points } = transfer;
     if (from === to) throw new BadRequestException('from and to must be different accounts');
     await this.locks.withLock([lockKey`account:${from}`, lockKey`account:${to}`], async (lock) => {
-      if (await this.accounts.hasTransfer(from, id)) return;
+      const earlier = await this.accounts.findTransfer(from, id);
+      if (earlier?.to === to && earlier.points === points) return;
+      if (earlier) throw new ConflictException(`${from} has already used the id ${id} for another transfer`);
       const source = await this.accounts.points(from);
       const target = await this.accounts.points(to);
       if (source < points) throw new ConflictException(`${from} has fewer than ${points} points`);

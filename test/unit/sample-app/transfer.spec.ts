@@ -35,6 +35,12 @@ it("a sender cannot use up the id of another sender's transfer", async () => {
   expect(await balances()).toEqual([71, 129]);
 });
 
+it('another transfer with a used id fails, instead of succeeding without effect', async () => {
+  await send('bob', 1);
+  await expect(send('bob', 30)).rejects.toMatchObject({ status: 409 });
+  expect(await balances()).toEqual([99, 101]);
+});
+
 it('a retried transfer succeeds although the first attempt emptied the account', async () => {
   await send('bob', 100);
   await send('bob', 100);
