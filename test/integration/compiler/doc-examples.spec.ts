@@ -23,7 +23,7 @@ const GIVEN: Readonly<Record<string, string>> = {
     declare class InvoiceService { issue(payment: Payment): Promise<void> }`,
   'docs/guides/hosted-services.md': `declare const url: string; declare const fetchToken: () => Promise<string>;
     declare const logger: { warn(text: string): void };`,
-  'docs/guides/idempotency.md': 'declare const dataSource: DataSource; declare const id: number;',
+  'docs/guides/idempotency.md': 'declare const dataSource: DataSource;',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }

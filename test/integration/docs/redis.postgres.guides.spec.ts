@@ -3,7 +3,7 @@
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
 import * as common from '@nestjs/common';
-import { NotFoundException, type ExecutionContext, type INestApplication, type Type } from '@nestjs/common';
+import type { ExecutionContext, INestApplication, Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import type { Queue } from 'bullmq';
 import { DistributedLock, lockKey, LockService } from 'nestjs-distributed-lock';
@@ -12,7 +12,7 @@ import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import request from 'supertest';
 import { DataSource } from 'typeorm';
-import { examples, importAll, importedNames, runnable } from '../../support/documentation.js';
+import { examples, importAll, importedNames, runnable, type Example } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -74,6 +74,20 @@ async function start(root: Type | common.DynamicModule): Promise<INestApplicatio
 const startGuide = async (guide: string, text?: string) => start((await load(guide, text)).AppModule!);
 const post = (app: INestApplication, path: string) => request(app.getHttpServer()).post(path);
 
+class SignatureGuard {
+  canActivate = (context: ExecutionContext) => context.switchToHttp().getRequest().headers.signature === 'valid';
+}
+
+/** Serves an example that is the handler of `POST /payments`, and returns a function that sends it a notice. */
+async function startCallback(example: Example) {
+  const scope = { ...common, DistributedLock, lockKey, onceInTransaction, SignatureGuard };
+  const Payments = runnable(example, scope) as Type;
+  common.Controller()(Payments);
+  const app = await start({ module: class {}, imports: [lockModule()], controllers: [Payments] });
+  Object.assign(app.get(Payments), { dataSource });
+  return (notice: object, signature = 'valid') => post(app, '/payments').set('signature', signature).send(notice);
+}
+
 it('idempotency.md: another instance replays the refund of an order, but not for another order', async () => {
   const [one, other] = [await startGuide('idempotency'), await startGuide('idempotency')];
   const { body } = await post(one, '/orders/7/refund').expect(201);
@@ -100,36 +114,22 @@ it('idempotency.md: two instances share the records in the database of an inject
 
 it('idempotency.md: a payment that arrives before its order is applied when it is redelivered', async () => {
   await dataSource.query('CREATE TABLE orders (id int, paid boolean)');
-  const example = exampleOf('idempotency', 'SET paid');
-  const scope = { dataSource, lockKey, onceInTransaction, NotFoundException, id: 7 };
-  const deliver = runnable(example, scope) as () => Promise<unknown>;
-  await expect(deliver()).rejects.toBeInstanceOf(NotFoundException);
+  const notify = await startCallback(exampleOf('idempotency', 'SET paid'));
+  await notify({ orderId: 7 }).expect(404);
   await dataSource.query('INSERT INTO orders VALUES (7, false)');
-  await Promise.all([deliver(), deliver(), deliver()]);
+  await notify({ orderId: 7 }, 'forged').expect(403);
+  await Promise.all([7, '7', '007'].map((orderId) => notify({ orderId }).expect(201)));
+  expect(await dataSource.query("SELECT FROM distributed_lock_once WHERE key LIKE 'payment:%'")).toHaveLength(1);
   expect(await dataSource.query('SELECT paid FROM orders')).toEqual([{ paid: true }]);
 });
 
 it.each(['docs/concepts/three-layers.md', 'docs/zh/three-layers.md'])(
   '%s: a forged notice does not use up the ID of the real one',
   async (page) => {
-    class SignatureGuard {
-      canActivate = (context: ExecutionContext) => context.switchToHttp().getRequest().headers.signature === 'valid';
-    }
     await dataSource.query('DROP TABLE IF EXISTS shipment; CREATE TABLE shipment (order_id int UNIQUE)');
-    const example = examples('ts').find(({ file }) => file === page)!;
-    const Payments = runnable(example, {
-      ...common,
-      DistributedLock,
-      lockKey,
-      onceInTransaction,
-      SignatureGuard,
-    }) as Type;
-    common.Controller()(Payments);
-    const app = await start({ module: class {}, imports: [lockModule()], controllers: [Payments] });
-    Object.assign(app.get(Payments), { dataSource });
-
-    await post(app, '/payments').send({ id: page, orderId: 1 }).expect(403);
-    await post(app, '/payments').set('signature', 'valid').send({ id: page, orderId: 7 }).expect(201);
+    const notify = await startCallback(examples('ts').find(({ file }) => file === page)!);
+    await notify({ id: page, orderId: 1 }, 'forged').expect(403);
+    await notify({ id: page, orderId: 7 }).expect(201);
     expect(await dataSource.query('SELECT order_id FROM shipment')).toEqual([{ order_id: 7 }]);
   },
 );
