@@ -8,6 +8,7 @@ import { mysqlRecords, mysqlSchema, mysqlStore, type SchemaOptions } from '../..
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
+import { until } from '../../support/time.js';
 import { findBinary } from '../../../tools/servers/binaries.mjs';
 import { hostedMysql, printedSchema } from '../../support/stores/hosted-sql.js';
 import {
@@ -125,11 +126,14 @@ it('new connections use the current password of the pool', async () => {
   (pool.config as { connectionConfig: { password: string } }).connectionConfig.password = 'second';
   // The store has one connection so far.
   await Promise.all([1, 2, 3].map(() => feature.use()));
-  const [sessions] = await admin.query<RowDataPacket[]>(
-    'SELECT id FROM information_schema.processlist WHERE user = ?',
-    [table],
-  );
-  expect(sessions.length).toBeGreaterThan(1);
+  // The calls can finish on that connection while the next one is still logging in.
+  await until(async () => {
+    const [sessions] = await admin.query<RowDataPacket[]>(
+      'SELECT id FROM information_schema.processlist WHERE user = ?',
+      [table],
+    );
+    return sessions.length > 1;
+  });
 });
 
 const client = findBinary('mariadb') ?? findBinary('mysql');
