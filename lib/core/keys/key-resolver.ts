@@ -1,6 +1,6 @@
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { checkCount, checkKeys, checkLength, refuseEmptySegment, valueEncoder } from './lock-key.js';
+import { checkCount, checkKeys, checkLength, keyBuilder, refuseEmptySegment } from './lock-key.js';
 import {
   declaredParameters,
   parameterPaths,
@@ -97,17 +97,12 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
   checkLength(literals.join(''), 'the key', info.callSite);
   refuseForeignPlaceholders(literals, info.callSite, (root) => isParameter(root, info, parameters));
   refuseEmptySegment(literals, info.callSite);
-  const values = placeholders.map((placeholder) => {
-    const read = reader(placeholder, info, parameters);
-    const encode = valueEncoder(placeholder.next);
-    const name = `<${placeholder.text}>`;
-    return (call: Call) => encode(read(call), name, info.callSite) + placeholder.next;
-  });
-  return (call) => {
-    let key = start;
-    for (const value of values) key += value(call);
-    return checkLength(key, 'the key', info.callSite);
-  };
+  const parts = placeholders.map((placeholder) => ({
+    name: `<${placeholder.text}>`,
+    read: reader(placeholder, info, parameters),
+    next: placeholder.next,
+  }));
+  return keyBuilder(start, parts, info.callSite);
 }
 
 function isParameter(root: string, { method, named }: MethodInfo, parameters: () => Parameters): boolean {

@@ -98,6 +98,35 @@ export type KeyValue = string | number | bigint | boolean | { readonly _bsontype
 /** Validates and escapes one value for use in a key. */
 type EncodeValue = (value: unknown, name: string, callSite: string) => string;
 
+/** A value in a key, and the literal text that follows it. */
+interface KeyPart<Source> {
+  /** The name of the value, for error messages. */
+  readonly name: string;
+  readonly read: (source: Source) => unknown;
+  readonly next: string;
+}
+
+/**
+ * Creates the function that fills in a template. That function validates and escapes each value, and checks the length
+ * of the result.
+ *
+ * @param start the literal text before the first value
+ * @param subject what error messages call the result
+ */
+export function keyBuilder<Source>(
+  start: string,
+  parts: readonly KeyPart<Source>[],
+  callSite: string,
+  subject = 'the key',
+): (source: Source) => string {
+  const encoded = parts.map((part) => ({ ...part, encode: valueEncoder(part.next) }));
+  return (source) => {
+    let key = start;
+    for (const { name, read, next, encode } of encoded) key += encode(read(source), name, callSite) + next;
+    return checkLength(key, subject, callSite);
+  };
+}
+
 const COLON = 0x3a;
 
 /**
@@ -107,7 +136,7 @@ const COLON = 0x3a;
  * therefore percent-escapes `:`, `%`, control characters and the first character of `next`. It also escapes `<` and
  * `{`, which would look like an unsubstituted placeholder.
  */
-export function valueEncoder(next: string): EncodeValue {
+function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
   const special = new RegExp(`[%:<{\\u0000-\\u001f\\u007f\\u{${stop}}]`, 'gu');
   return (value, name, callSite) => {
@@ -169,18 +198,23 @@ function percentEscape(character: string): string {
  *   `lockKey` is not used as a tag
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
-  return (tags.get(literals) ?? compileTag(literals))(values);
+  let build = tagBuilders.get(literals);
+  if (build === undefined) {
+    build = tagBuilder(literals);
+    tagBuilders.set(literals, build);
+  }
+  return build(values);
 }
 
 type BuildKey = (values: readonly KeyValue[]) => string;
 
 /**
- * The compiled uses of {@link lockKey}. A key function calls it for every item of a client's list before the list can
- * be refused, and to analyse the literals each time would block the event loop eight times as long.
+ * Caches a builder for each place that uses {@link lockKey}, which makes a call several times faster. A key function
+ * runs for every item of a client's list before that list can be refused, and blocks the event loop meanwhile.
  */
-const tags = new WeakMap<TemplateStringsArray, BuildKey>();
+const tagBuilders = new WeakMap<TemplateStringsArray, BuildKey>();
 
-function compileTag(literals: TemplateStringsArray): BuildKey {
+function tagBuilder(literals: TemplateStringsArray): BuildKey {
   if (!Array.isArray(literals) || !('raw' in literals)) {
     throw new LockKeyError(
       `lockKey() was called with ${show(literals)}, but is a tag: write lockKey\`order:\${id}\`, without parentheses. Nothing was locked.`,
@@ -190,16 +224,12 @@ function compileTag(literals: TemplateStringsArray): BuildKey {
   refuseEmptySegment(literals, callSite);
   const [start = '', ...rest] = literals as readonly string[];
   if (rest.slice(0, -1).includes('')) throw missingSeparatorError(callSite);
-  const parts = rest.map((next, index) => ({ next, name: `value ${index + 1}`, encode: valueEncoder(next) }));
-  const build: BuildKey = (values) => {
-    const key = parts.reduce(
-      (text, { next, name, encode }, index) => text + encode(values[index], name, callSite) + next,
-      start,
-    );
-    return checkLength(key, 'the key', callSite);
-  };
-  tags.set(literals, build);
-  return build;
+  const parts = rest.map((next, index) => ({
+    name: `value ${index + 1}`,
+    read: (values: readonly KeyValue[]) => values[index],
+    next,
+  }));
+  return keyBuilder(start, parts, callSite);
 }
 
 /** Rejects a key with an empty segment. Only the literal parts need checking, because a value is never empty. */

@@ -1,5 +1,5 @@
 import { LockKeyError } from '../errors/index.js';
-import { checkLength, missingSeparatorError, valueEncoder } from './lock-key.js';
+import { keyBuilder, missingSeparatorError } from './lock-key.js';
 import { property } from './parameters.js';
 
 export interface Placeholder {
@@ -59,20 +59,20 @@ const CALL_PLACEHOLDERS = /<(?!this\.)[^<>]+>/g;
  * own.
  */
 export class NameTemplate {
-  readonly #start: string;
-  readonly #values: readonly ((instance: unknown) => string)[];
+  readonly #build: (instance: unknown) => string;
 
   /** @throws LockKeyError if the template is malformed */
   constructor(
     readonly text: string,
-    private readonly callSite: string,
+    callSite: string,
   ) {
     const { start, placeholders } = parseTemplate(text, callSite);
-    this.#start = start;
-    this.#values = placeholders.map(({ text: placeholder, path, next }) => {
-      const encode = valueEncoder(next);
-      return (instance) => encode(path.reduce(property, instance), `<${placeholder}>`, callSite) + next;
-    });
+    const parts = placeholders.map(({ text: placeholder, path, next }) => ({
+      name: `<${placeholder}>`,
+      read: (instance: unknown) => path.reduce(property, instance),
+      next,
+    }));
+    this.#build = keyBuilder(start, parts, callSite, 'the name');
   }
 
   /** Whether a template has a placeholder that a name cannot have, because its value differs between calls. */
@@ -87,8 +87,7 @@ export class NameTemplate {
 
   /** @throws LockKeyError if a placeholder has no valid value, or the name is too long for a key */
   resolve(instance: unknown): string {
-    const name = this.#start + this.#values.map((value) => value(instance)).join('');
-    return checkLength(name, 'the name', this.callSite);
+    return this.#build(instance);
   }
 
   /**
