@@ -5,8 +5,6 @@ import { Test } from '@nestjs/testing';
 import { DatabaseSync } from '@photostructure/sqlite';
 import fc from 'fast-check';
 import { inspect } from 'node:util';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { encodeHandle } from '../../lib/core/engine/transfer.js';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import {
@@ -29,6 +27,7 @@ import { useCleanUps } from '../support/clean-ups.js';
 import { failureOf } from '../support/failure.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
+import { collectGarbage } from '../support/garbage.js';
 
 const MAX_LENGTH = 2_048;
 const MAX_KEYS = 1_000;
@@ -305,12 +304,10 @@ describe.each(platforms.slice(0, 2))('a route on %s', (_, { adapter }) => {
   });
 
   it.each(['template', 'idempotent', 'scope'])('retains no memory of long keys at /%s', async (path) => {
-    setFlagsFromString('--expose-gc');
-    const collect = runInNewContext('gc') as () => void;
     const { post } = await serve();
     async function heapAfter(requests: number): Promise<number> {
       for (const index of keysOf(requests)) await post(path, { id: `${requests}${index}`.padEnd(100_000, '%') });
-      collect();
+      collectGarbage();
       return process.memoryUsage().heapUsed;
     }
     // The first round also compiles the code. To keep the keys of the second takes 10 MB or more.

@@ -1,3 +1,4 @@
+import type { Type } from '@nestjs/common';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
@@ -175,4 +176,10 @@ export async function importAll(names: ReturnType<typeof importedNames>): Promis
   for (const [name, original, from] of names)
     values[name] = ((await import(from)) as Record<string, unknown>)[original];
   return values;
+}
+
+/** Runs an example with its own imports and what is `given`, and returns the classes that it declares. */
+export async function classesOf(example: Example, given: object = {}): Promise<Record<string, Type>> {
+  const scope = { ...given, ...(await importAll(importedNames(example.code))) };
+  return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
 }

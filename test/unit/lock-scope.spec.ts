@@ -1,13 +1,10 @@
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { expect, it } from '@jest/globals';
 import { LockScope } from '../../lib/nest/interceptors/lock-scope.js';
 import { addLockMetadata, type LockMetadata } from '../../lib/nest/lock-metadata.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
+import { collectGarbage } from '../support/garbage.js';
 
 it('retains nothing of its handler after it closes, even if background work retains the scope', async () => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
   const locks = new VirtualFleet().start();
   const scope = LockScope.around({});
   const handle = async (): Promise<WeakRef<object>> => {
@@ -23,7 +20,7 @@ it('retains nothing of its handler after it closes, even if background work reta
   };
   const result = await handle();
   await new Promise((resolve) => setImmediate(resolve));
-  collect();
+  collectGarbage();
   expect(result.deref()).toBeUndefined();
   expect(scope.close(true)).toBeUndefined();
 });

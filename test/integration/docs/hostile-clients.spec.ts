@@ -7,16 +7,16 @@ import { fakeLockService, testLocks, withTestLocks } from 'nestjs-distributed-lo
 import { randomUUID } from 'node:crypto';
 import request from 'supertest';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { classesOf, examples, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
 const HOLDER = 'web-1:4711';
 const cleanUps = useCleanUps();
 
-function load(page: string, text: string) {
-  const example = examples('ts').find(({ file, code }) => file === page && code.includes(text))!;
-  return runnable(example, { ...common, ...library });
-}
+const SCOPE = { ...common, ...library };
+
+const exampleOf = (page: string, text: string) =>
+  examples('ts').find(({ file, code }) => file === page && code.includes(text))!;
 
 async function serve(controller: common.Type, ...filters: common.ExceptionFilter[]) {
   const locks = testLocks();
@@ -39,7 +39,7 @@ it('no example takes a key from a parameter of a request without a pipe', () => 
 });
 
 it.each(['docs/reference/keys.md', 'docs/zh/keys.md'])('%s: no spelling of a UUID avoids its lock', async (page) => {
-  const { locks, post } = await serve(load(page, 'coupon') as common.Type);
+  const { locks, post } = await serve(runnable(exampleOf(page, 'coupon'), SCOPE) as common.Type);
   const id = randomUUID();
   locks.contend(`coupon:${id}`);
   await post(`/coupons/${id.toUpperCase()}/redeem`).expect(423);
@@ -48,7 +48,9 @@ it.each(['docs/reference/keys.md', 'docs/zh/keys.md'])('%s: no spelling of a UUI
 
 it.each(['docs/reference/options.md', 'docs/zh/options.md'])('%s: the fallback hides the holder', async (page) => {
   const locks = testLocks();
-  const Reports = load(page, 'onContended: (') as new () => { report(id: number): Promise<string> };
+  const Reports = runnable(exampleOf(page, 'onContended: ('), SCOPE) as new () => {
+    report(id: number): Promise<string>;
+  };
   const reports = withTestLocks(new Reports(), fakeLockService(locks.options));
   locks.contend('report:7', HOLDER);
   expect(await reports.report(7)).toBe('7 is being generated');
@@ -60,9 +62,7 @@ it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
     @library.DistributedLock('internal-name')
     async pay(): Promise<void> {}
   }
-  const { BusyFilter } = await (
-    load('docs/guides/nest.md', 'BusyFilter') as () => Promise<Record<string, common.Type>>
-  )();
+  const { BusyFilter } = await classesOf(exampleOf('docs/guides/nest.md', 'BusyFilter'), SCOPE);
   const { locks, post } = await serve(Orders, new BusyFilter!());
   locks.contend('internal-name', HOLDER);
   const { text } = await post('/').expect(409);

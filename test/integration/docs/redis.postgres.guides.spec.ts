@@ -12,7 +12,7 @@ import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import request from 'supertest';
 import { DataSource } from 'typeorm';
-import { examples, importAll, importedNames, runnable, type Example } from '../../support/documentation.js';
+import { classesOf, examples, runnable, type Example } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -48,11 +48,10 @@ const exampleOf = (guide: string, text: string) =>
   examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
 
 /** Returns the classes of such an example. It gets nothing but its own imports. */
-async function load(guide: string, text = ''): Promise<Record<string, Type>> {
+function load(guide: string, text = ''): Promise<Record<string, Type>> {
   const example = exampleOf(guide, text);
   const code = example.code.replaceAll('redis://localhost:6379', redis.url);
-  const scope = await importAll(importedNames(code));
-  return (runnable({ ...example, code }, scope) as () => Promise<Record<string, Type>>)();
+  return classesOf({ ...example, code });
 }
 
 async function start(root: Type | common.DynamicModule): Promise<INestApplication> {

@@ -12,7 +12,6 @@ import {
   type INestApplication,
   type ModuleMetadata,
   type NestInterceptor,
-  type Type,
 } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Test } from '@nestjs/testing';
@@ -24,7 +23,7 @@ import { Webhook } from 'standardwebhooks';
 import request from 'supertest';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { examples, importAll, importedNames, runnable, type Example } from '../../support/documentation.js';
+import { classesOf, examples } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { Gate } from '../../support/time.js';
 
@@ -53,11 +52,6 @@ async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[])
   cleanUps.push(() => app.close());
   await app.listen(0, '127.0.0.1');
   return app;
-}
-
-async function classesOf(example: Example, given: object = {}): Promise<Record<string, Type>> {
-  const scope = { ...given, ...(await importAll(importedNames(example.code))) };
-  return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
 }
 
 const guide = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;

@@ -1,8 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
 import { AsyncContext } from '../../../lib/utils/async-context.js';
+import { collectGarbage } from '../../support/garbage.js';
 
 test('each context has its own value, which lasts as long as the async call chain', async () => {
   const a = new AsyncContext<string>();
@@ -24,15 +23,13 @@ test('each context has its own value, which lasts as long as the async call chai
 });
 
 test('work that reschedules itself does not retain earlier contexts', async () => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
   const a = new AsyncContext<object>();
   const b = new AsyncContext<object>();
   const values: WeakRef<object>[] = [];
   await new Promise<void>((resolve) => {
     const again = (left: number): void => {
       if (left === 0) {
-        collect();
+        collectGarbage();
         resolve();
         return;
       }

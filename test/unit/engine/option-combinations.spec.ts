@@ -1,7 +1,5 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import {
   isLockError,
   LockContendedError,
@@ -13,6 +11,7 @@ import {
 } from '../../../lib/index.js';
 import type { AcquireRequest } from '../../../lib/stores/index.js';
 import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
+import { collectGarbage } from '../../support/garbage.js';
 
 let fleet: VirtualFleet;
 let locks: LockService;
@@ -391,12 +390,11 @@ it('does not pass an extension on to the next holder', async () => {
 });
 
 it('frees the abort listeners of a call with several keys', async () => {
-  setFlagsFromString('--expose-gc');
   const signal = await fleet.start().withLock(['a', 'b'], (lock) => {
     lock.signal.addEventListener('abort', () => undefined);
     return new WeakRef(lock.signal);
   });
   await fleet.clock.advance(1);
-  (runInNewContext('gc') as () => void)();
+  collectGarbage();
   expect(signal.deref()).toBeUndefined();
 });
