@@ -94,12 +94,12 @@ export async function readHeaderKey(
   }
   const callSite = `header('${name}')`;
   const route = routeOf(request, context);
-  const owner = scope === 'global' ? null : checkOwner(await scope(request as never), callSite);
+  const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
   return checkLength(JSON.stringify([route, owner, value]), 'the key', callSite);
 }
 
 /** Validates the result of `scope`. */
-function checkOwner(owner: unknown, callSite: string): string {
+function checkScope(owner: unknown, callSite: string): string {
   refuseUnsafeInteger(owner, 'the scope', callSite);
   if (owner === '' || (typeof owner !== 'string' && !Number.isFinite(owner))) {
     throw new LockKeyError(

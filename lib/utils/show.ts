@@ -1,13 +1,14 @@
-/** Paths, URLs and templates are shorter, and their mistake may be at the end. */
-const MAX_SHOWN_WHOLE = 500;
-const SHOWN_START = 40;
+/** The longest string that is shown in full. It fits a path, a URL or a template, whose mistake may be at its end. */
+const MAX_LENGTH = 500;
+/** How many characters of a longer string are shown. */
+const TRUNCATED_LENGTH = 40;
 
 /**
  * Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL, and
  * shows only the start of a long string, which a client may have sent.
  */
 export function show(value: unknown): string {
-  if (typeof value === 'string') return `'${shortened(withoutCredentials(value))}'`;
+  if (typeof value === 'string') return `'${truncated(withoutCredentials(value))}'`;
   if (typeof value === 'function') return 'a function';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'object' && value !== null) {
@@ -16,9 +17,9 @@ export function show(value: unknown): string {
   return String(value);
 }
 
-function shortened(text: string): string {
+function truncated(text: string): string {
   // The cut may split a surrogate pair.
-  return text.length <= MAX_SHOWN_WHOLE ? text : `${text.slice(0, SHOWN_START).toWellFormed()}…`;
+  return text.length <= MAX_LENGTH ? text : `${text.slice(0, TRUNCATED_LENGTH).toWellFormed()}…`;
 }
 
 /**

@@ -26,7 +26,7 @@ export class Environment {
   @IsNotEmpty()
   INSTANCE = `${hostname()}:${process.pid}`;
 
-  /** The secret with which the payment provider signs its notices. The default is public, so production has none. */
+  /** The secret with which the payment provider signs its notices. The default is public: production must set it. */
   @IsNotEmpty()
   PAYMENT_SECRET = process.env['NODE_ENV'] === 'production' ? '' : 'sample-secret';
 }

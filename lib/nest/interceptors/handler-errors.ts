@@ -102,7 +102,7 @@ function warnOfFailure(source: object, what: string, error: unknown): void {
 }
 
 /**
- * Returns a 400 exception if `cause` means that the request lacks a usable value, and otherwise `undefined`. Any other
+ * Returns a 400 exception if `cause` means that the request yields no valid key, and otherwise `undefined`. Any other
  * error of a key function may be a bug, which must remain a 500.
  */
 export function badRequestFor(cause: unknown): HttpException | undefined {

@@ -6,7 +6,7 @@ export class TransferDto {
   @Length(1, 64)
   readonly id!: string;
 
-  /** With a login, this would be the authenticated user, and no part of the body. */
+  /** The sender. An application with a login takes it from the authenticated user, not from the body. */
   @IsAccountName()
   readonly from!: string;
 
