@@ -47,8 +47,8 @@ export interface LockModuleOptions extends Omit<
   /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
   readonly defaultStore?: string;
   /**
-   * How long the start-up retries a store that is unreachable or not ready. An attempt that is in progress at that time
-   * may finish. With `0`, there is one attempt. A wrong password, database or option is not retried. Default 30 s.
+   * How long the start-up retries a store that is unreachable or not ready. The first failure after that time ends
+   * the start-up, so with `0` nothing is retried. A wrong password, database or option never is. Default 30 s.
    */
   readonly startupTimeout?: Duration;
   /**

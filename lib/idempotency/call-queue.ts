@@ -1,7 +1,8 @@
-import type { Clock, RecordState, RecordWatch, Timer } from '../core/contract/index.js';
+import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import { Deadline } from '../core/deadline.js';
 import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
+import type { NamedStore } from '../core/engine/named-store.js';
 import {
   IdempotencyConflictError,
   IdempotencyMismatchError,
@@ -13,7 +14,6 @@ import {
 import { backoff, jitter } from '../utils/backoff.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import type { ReportOutage } from './outage-reporter.js';
-import type { RecordBackend } from './record-backend.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
@@ -84,7 +84,7 @@ export class CallQueue {
   /** @param onEmpty called when the last call has left; the queue must not be used afterwards */
   constructor(
     private readonly clock: Clock,
-    private readonly backend: RecordBackend,
+    private readonly backend: NamedStore<RecordStore>,
     private readonly key: string,
     private readonly onEmpty: () => void,
     private readonly reportOutage: ReportOutage,

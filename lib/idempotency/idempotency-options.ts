@@ -102,8 +102,8 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly replayHeaders?: readonly string[];
   /**
-   * How long the start-up retries a record store that is unreachable or not ready. An attempt that is in progress at
-   * that time may finish. With `0`, there is one attempt. A wrong password, database or option is not retried.
+   * How long the start-up retries a record store that is unreachable or not ready. The first failure after that time
+   * ends the start-up, so with `0` nothing is retried. A wrong password, database or option never is.
    * @default '30s'
    */
   readonly startupTimeout?: Duration;

@@ -2,6 +2,7 @@ import { Logger } from '@nestjs/common';
 import type { RecordStore } from '../core/contract/index.js';
 import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
+import { NamedStore } from '../core/engine/named-store.js';
 import { openStores } from '../core/engine/open-stores.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
@@ -35,7 +36,6 @@ import {
   type NotReplayable,
   type StoredOutcome,
 } from './outcome.js';
-import { RecordBackend } from './record-backend.js';
 import { RecordCodec } from './record-codec.js';
 import { RecordLease } from './record-lease.js';
 
@@ -86,7 +86,7 @@ export class IdempotencyRuntime {
   private readonly reportOutage = outageReporter(this.logger);
   private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly codec: RecordCodec;
-  private readonly backends = new Map<string, RecordBackend>();
+  private readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
@@ -100,7 +100,7 @@ export class IdempotencyRuntime {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
     for (const [name, records] of settings.records)
-      this.backends.set(name, new RecordBackend(name, records, (warning) => this.logger.warn(warning)));
+      this.backends.set(name, new NamedStore(name, records, (warning) => this.logger.warn(warning)));
   }
 
   /**
@@ -201,7 +201,7 @@ export class IdempotencyRuntime {
   }
 
   /** @throws LockOptionsError if the module has no such store */
-  backendOf(name: string, callSite: string): RecordBackend {
+  backendOf(name: string, callSite: string): NamedStore<RecordStore> {
     const backend = this.backends.get(name);
     if (backend !== undefined) return backend;
     const names = [...this.settings.records.keys()].join(', ');
@@ -251,7 +251,7 @@ export class IdempotencyRuntime {
     return cleanable;
   }
 
-  private queueFor(backend: RecordBackend, key: string): CallQueue {
+  private queueFor(backend: NamedStore<RecordStore>, key: string): CallQueue {
     const id = JSON.stringify([backend.name, key]);
     const onEmpty = (): void => void this.queues.delete(id);
     const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, backend, key, onEmpty, this.reportOutage);

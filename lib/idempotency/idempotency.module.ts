@@ -60,7 +60,13 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
   }
 
   async onModuleInit(): Promise<void> {
-    await this.runtime.start();
+    try {
+      await this.runtime.start();
+    } catch (error) {
+      // Nest runs no shutdown hook after a failed start.
+      await this.runtime.close();
+      throw error;
+    }
   }
 
   /** @throws LockOptionsError for an unsupported use of `@Idempotent()` */

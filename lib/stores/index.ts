@@ -14,6 +14,7 @@ export type {
   RecordWatch,
   RenewOutcome,
   RenewRequest,
+  RetryListener,
   StoreGuarantees,
   StoreHold,
   StoreHolder,

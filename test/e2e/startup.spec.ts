@@ -3,6 +3,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Logger, type LoggerService, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
+import type { RetryListener } from '../../lib/core/contract/index.js';
 import { LockStoreError } from '../../lib/core/errors/index.js';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
 import { createLockService, LockModule, LockOptionsError, type LockModuleOptions } from '../../lib/index.js';
@@ -24,6 +25,7 @@ const WRONG_PASSWORD = new LockStoreError('wrong password', { retryable: false }
 /** Decides the attempts to open its stores. Times are in ms since its creation. */
 class Server {
   readonly attempts: number[] = [];
+  closedStores = 0;
   readonly #createdAt = performance.now();
 
   /** @param duration how long each attempt takes */
@@ -38,17 +40,41 @@ class Server {
   }
 
   locks() {
-    return Object.assign(memoryStore(), { open: () => this.#open() });
+    return Object.assign(memoryStore(), this.#methods);
   }
 
   records() {
-    return Object.assign(memoryRecords(), { open: () => this.#open() });
+    return Object.assign(memoryRecords(), this.#methods);
   }
 
-  async #open(): Promise<void> {
+  get #methods() {
+    return {
+      open: (onRetry?: RetryListener) => this.open(onRetry),
+      close: () => Promise.resolve(void (this.closedStores += 1)),
+    };
+  }
+
+  protected async open(_onRetry?: RetryListener): Promise<void> {
     this.attempts.push(this.now);
     if (this.duration > 0) await elapse(this.duration);
     if (this.now < this.upAt) throw this.failure;
+  }
+}
+
+/** A server whose client retries by itself, every 100 ms, within an attempt that never fails. */
+class RetriedServer extends Server {
+  constructor(
+    upAt: number,
+    private readonly report: Parameters<RetryListener> = [REFUSED],
+  ) {
+    super(upAt);
+  }
+
+  protected override async open(onRetry?: RetryListener): Promise<void> {
+    while (this.now < this.upAt && this.closedStores === 0) {
+      onRetry?.(...this.report);
+      await elapse(100);
+    }
   }
 }
 
@@ -107,6 +133,24 @@ describe.each(Object.entries({ ...CONFIGURABLE, ...ADAPTERS }))('the start-up of
     await expectNoFurtherAttempt(server);
   });
 
+  it('logs no tentative failure, and does not fail with one', async () => {
+    const log = new ErrorLog();
+    await start(new RetriedServer(40_000, [REFUSED, { tentative: true }]), log);
+    expect(log.errors).toEqual([]);
+  });
+
+  it.each([
+    { failure: REFUSED, after: 30_000 },
+    { failure: WRONG_PASSWORD, after: 0 },
+  ])(
+    'closes a store that reports "$failure.message" within an attempt, after $after ms',
+    async ({ failure, after }) => {
+      const server = new RetriedServer(60_000, [failure]);
+      await expect(start(server, new ErrorLog())).rejects.toBe(failure);
+      expect([server.now, server.closedStores]).toEqual([after, 1]);
+    },
+  );
+
   it("fails with the store's error after 30 s, without flooding the server", async () => {
     const server = new Server();
     await expect(start(server, new ErrorLog())).rejects.toBe(REFUSED);
@@ -115,8 +159,11 @@ describe.each(Object.entries({ ...CONFIGURABLE, ...ADAPTERS }))('the start-up of
     await expectNoFurtherAttempt(server);
   });
 
-  it('logs the first failure at once as an error, and then one every few seconds', async () => {
-    const [server, log, times] = [new Server(), new ErrorLog(), [] as number[]];
+  it.each([
+    ['that ends an attempt', () => new Server()],
+    ['within an attempt', () => new RetriedServer(60_000)],
+  ])('logs the first failure %s at once as an error, and then one every few seconds', async (_, create) => {
+    const [server, log, times] = [create(), new ErrorLog(), [] as number[]];
     const error = jest.spyOn(log, 'error').mockImplementation(() => void times.push(server.now));
     await failureOf(start(server, log));
     expect(error.mock.calls[0]![0]).toMatch(/\(memory\) could not be opened.* 30 s \(startupTimeout\).*ECONNREFUSED/);
@@ -138,6 +185,12 @@ describe.each(Object.entries(CONFIGURABLE))('the options of %s', (_, start) => {
     const [server, log] = [new Server(1), new ErrorLog()];
     await expect(start(server, log, { startupTimeout: 0 })).rejects.toBe(REFUSED);
     expect([server.attempts, log.errors]).toEqual([[0], []]);
+  });
+
+  it('startupTimeout: 0 does not wait for the retries of a client', async () => {
+    const server = new RetriedServer(1);
+    await expect(start(server, new ErrorLog(), { startupTimeout: 0 })).rejects.toBe(REFUSED);
+    expect(server.now).toBe(0);
   });
 
   it('no attempt begins after startupTimeout, but one that has begun may succeed', async () => {
@@ -191,6 +244,19 @@ it.each([
   cleanUps.push(async () => (await starting).close());
   await elapse(1_000);
   expect(logger.errors).toEqual([expect.stringContaining('ECONNREFUSED')]);
+});
+
+it('ignores a member of a cluster that goes on failing after the store has opened', async () => {
+  let report: RetryListener | undefined;
+  const store = Object.assign(memoryStore(), {
+    open: (onRetry?: RetryListener) => Promise.resolve(void (report = onRetry)),
+    acquire: () => elapse<never>(2_000),
+  });
+  const locks = await createLockService({ store, logger: false });
+  cleanUps.push(() => locks.close());
+  report!(REFUSED, { tentative: true });
+  const error = await failureOf(locks.acquire('key', { wait: '1s' }));
+  expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', detail: expect.stringContaining('did not respond') });
 });
 
 describe('close() ends the retries', () => {
@@ -290,6 +356,11 @@ describe('IdempotencyModule with lazyConnect', () => {
     expect(server.now).toBe(1_000);
     await elapse(10_000);
     await expect(idempotency.run('b', { wait: '1s' }, callback)).rejects.toMatchObject({ cause: REFUSED });
+  });
+
+  it.each([false, true])('reports a failure within the first attempt (tentative: %s)', async (tentative) => {
+    const { idempotency } = await lazily(new RetriedServer(Infinity, [REFUSED, { tentative }]).records());
+    await expect(idempotency.run('key', { wait: '1s' }, callback)).rejects.toMatchObject({ cause: REFUSED });
   });
 
   it('sends nothing for a call that has ended while the store was opening', async () => {

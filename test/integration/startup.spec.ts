@@ -1,20 +1,23 @@
-// An application starts although its server is late, and fails at once if it is misconfigured.
+// An application starts although its server is late, says why it waits, and fails at once if it is misconfigured.
+import dns from 'node:dns';
 import { Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
+import { detailOf } from '../../lib/core/errors/index.js';
 import { IdempotencyModule, IdempotencyService, type RecordStore } from '../../lib/idempotency/index.js';
-import { LockModule, LockService, type LockStore } from '../../lib/index.js';
+import { LockModule, LockService, type LockModuleOptions, type LockStore } from '../../lib/index.js';
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../lib/stores/coordination/zookeeper/index.js';
 import { mongodbRecords, mongodbStore } from '../../lib/stores/mongodb/index.js';
 import { redlockStore } from '../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisStoreOptions } from '../../lib/stores/redis/store/index.js';
 import { mysqlRecords, mysqlStore } from '../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../lib/stores/sql/postgres/index.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../tools/servers/etcd-server.js';
+import { MongodbReplicaSet } from '../../tools/servers/mongodb-replica-set.js';
 import { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PgBouncer } from '../../tools/servers/pgbouncer.js';
@@ -22,12 +25,13 @@ import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { RedisCluster } from '../../tools/servers/redis/redis-cluster.js';
 import { RedisSentinel } from '../../tools/servers/redis/redis-sentinel.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import type { TcpProxy } from '../../tools/servers/tcp-proxy.js';
+import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../tools/servers/test-server.js';
 import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { failureOf } from '../support/failure.js';
 import { ErrorLog } from '../support/nest/application.js';
+import { REFUSED } from '../support/stores/refused.js';
 import { block, until } from '../support/time.js';
 
 const cleanUps = useCleanUps();
@@ -38,24 +42,36 @@ const TIMEOUTS = { connectTimeout, commandTimeout: '10s' } as const;
 
 type Store = LockStore | RecordStore;
 
-/** Starts an application, and makes one call. */
-async function startAndCall(store: Store, log = new ErrorLog()): Promise<unknown> {
+type Options = Pick<LockModuleOptions, 'startupTimeout' | 'lazyConnect'>;
+
+/** Starts an application, and passes `use` a function that makes one call. */
+async function withApplication<T>(
+  store: Store,
+  log: ErrorLog,
+  options: Options,
+  use: (call: (wait?: number) => Promise<string>) => Promise<T>,
+): Promise<T> {
   const isForLocks = 'forceRelease' in store;
   const module = isForLocks
-    ? LockModule.forRoot({ store, wait: '30s' })
-    : IdempotencyModule.forRoot({ records: store });
+    ? LockModule.forRoot({ store, ...options })
+    : IdempotencyModule.forRoot({ records: store, ...options });
   const app = await Test.createTestingModule({ imports: [module] })
     .setLogger(log)
     .compile();
+  await app.init();
   try {
-    await app.init();
-    return await (isForLocks
-      ? app.get(LockService).withLock('key', () => 'ran')
-      : app.get(IdempotencyService).run('key', () => 'ran'));
+    return await use((wait = 30_000) =>
+      isForLocks
+        ? app.get(LockService).withLock('key', { wait }, () => 'ran')
+        : app.get(IdempotencyService).run('key', { wait }, () => 'ran'),
+    );
   } finally {
     await app.close();
   }
 }
+
+const startAndCall = (store: Store, log = new ErrorLog(), options: Options = {}) =>
+  withApplication(store, log, options, (call) => call());
 
 interface Outage {
   begin(): unknown;
@@ -116,6 +132,37 @@ function starts(outage: () => Outage, stores: Record<string, () => Store>): void
   });
 }
 
+/** With `startupTimeout: 0`, whatever a start-up would log as an error makes it fail. */
+function startsWithoutError(situation: string, stores: Record<string, () => Store | Promise<Store>>, times = 1): void {
+  it.each(Object.entries(stores))(`%s starts without an error ${situation}`, async (_, create) => {
+    for (let start = 0; start < times; start += 1)
+      await withApplication(await create(), new ErrorLog(), { startupTimeout: 0 }, () => Promise.resolve());
+  });
+}
+
+/** Returns `url` with a host name whose first address refuses connections. */
+function withSeveralAddresses(url: string): string {
+  const addresses = [
+    { address: '::1', family: 6 },
+    { address: '127.0.0.1', family: 4 },
+  ];
+  const resolve = (_host: string, _options: object, done: () => void) => process.nextTick(done, null, addresses);
+  const lookups = [
+    jest.spyOn(dns, 'lookup').mockImplementation(resolve as never),
+    jest.spyOn(dns.promises, 'lookup').mockResolvedValue(addresses as never),
+  ];
+  cleanUps.push(() => lookups.forEach((lookup) => lookup.mockRestore()));
+  return url.replace('127.0.0.1', 'server.test');
+}
+
+/** Returns `url` with a proxy that makes the handshake outlast several attempts on a server that is down. */
+async function distant(url: string): Promise<string> {
+  const proxy = await TcpProxy.start(Number(new URL(url).port));
+  cleanUps.push(() => proxy.stop());
+  proxy.roundTrip = 200;
+  return changed(url, { port: String(proxy.port) });
+}
+
 function refuses(cases: Record<string, readonly [reason: RegExp, create: () => Store | Promise<Store>]>): void {
   it.each(Object.entries(cases))('does not retry %s', async (_, [reason, create]) => {
     const log = new ErrorLog();
@@ -129,6 +176,64 @@ const changed = (url: string, parts: Partial<URL>): string => Object.assign(new 
 const lazy = { lazyConnect: true };
 const MALFORMED = { tls: { cert: 'x', key: 'x' } };
 
+/** Addresses at which nobody listens. */
+const DOWN = [1, 2, 3].map((port) => ({ ...REFUSED, port }));
+const DOWN_HOSTS = DOWN.map(({ host, port }) => `${host}:${port}`);
+/** Clients pick the first member at random, so one start may not meet a member that is down. */
+const RANDOM_STARTS = 5;
+
+describe('without a server', () => {
+  const [host] = DOWN_HOSTS;
+  // No test may depend on the end of an attempt.
+  const endless = { connectTimeout: '1h' } as const;
+  const withClient = (client: () => RedisStoreOptions['client']) => () => redisStore({ client: client(), ...endless });
+
+  describe.each(
+    Object.entries({
+      'Redis locks': () => redisStore({ url: `redis://${host}`, ...endless }),
+      'Redis records': () => redisRecords({ url: `redis://${host}`, ...endless }),
+      'node-redis': withClient(() => createClient({ url: `redis://${host}` })),
+      'Sentinel with ioredis': withClient(() => new Redis({ name: 'main', sentinels: DOWN, ...lazy })),
+      'Sentinel with node-redis': withClient(() => createSentinel({ name: 'main', sentinelRootNodes: DOWN })),
+      'Redis Cluster with ioredis': withClient(() => new Cluster(DOWN, lazy)),
+      'Redis Cluster with node-redis': withClient(() =>
+        createCluster({ rootNodes: DOWN.map((socket) => ({ socket })) }),
+      ),
+      Redlock: () => redlockStore({ urls: DOWN_HOSTS.map((each) => `redis://${each}`), ...endless }),
+      'PostgreSQL locks': () => postgresStore({ connection: `postgres://${host}/app`, ...endless }),
+      'PostgreSQL records': () => postgresRecords({ connection: `postgres://${host}/app`, ...endless }),
+      'MySQL locks': () => mysqlStore({ connection: `mysql://${host}/app`, ...endless }),
+      'MySQL records': () => mysqlRecords({ connection: `mysql://${host}/app`, ...endless }),
+      'MongoDB locks': () => mongodbStore({ url: `mongodb://${DOWN_HOSTS.join()}/app?replicaSet=main`, ...endless }),
+      'MongoDB records': () => mongodbRecords({ url: `mongodb://${host}/app`, ...endless }),
+      etcd: () => etcdStore({ hosts: DOWN_HOSTS, ...endless }),
+      ZooKeeper: () => zookeeperStore({ connectionString: DOWN_HOSTS.join(), ...endless }),
+    }),
+  )('%s', (_, create: () => Store) => {
+    it('logs the cause while the start-up waits', async () => {
+      const [store, log] = [create(), new ErrorLog()];
+      const starting = failureOf(startAndCall(store, log));
+      cleanUps.push(() => store.close().then(() => starting));
+      await until(() => log.errors.length > 0);
+      expect(log.errors[0]).toMatch(/could not be opened.*ECONNREFUSED/);
+    });
+
+    it('fails with the cause if startupTimeout is 0', async () => {
+      const store = create();
+      cleanUps.push(() => store.close());
+      await expect(startAndCall(store, new ErrorLog(), { startupTimeout: 0 })).rejects.toMatchObject({
+        code: 'LOCK_STORE',
+        message: expect.stringContaining('ECONNREFUSED'),
+      });
+    });
+
+    it('reports the cause to a call with lazyConnect', () =>
+      withApplication(create(), new ErrorLog(), lazy, (call) =>
+        until(async () => detailOf(await failureOf(call(200))).includes('ECONNREFUSED')),
+      ));
+  });
+});
+
 if (hasServer('redis')) {
   describe('Redis', () => {
     const server = useServer(() => RedisServer.start({ args: ['--requirepass', 'secret'] }));
@@ -139,6 +244,11 @@ if (hasServer('redis')) {
       'locks with node-redis': () => redisStore({ client: createClient({ url: url() }), ...TIMEOUTS }),
       records: () => redisRecords({ url: url(), ...TIMEOUTS }),
     });
+    startsWithoutError('on a host with several addresses', {
+      ioredis: () => redisRecords({ url: withSeveralAddresses(url()) }),
+      'node-redis': () => redisStore({ client: createClient({ url: withSeveralAddresses(url()) }) }),
+    });
+    startsWithoutError('on a distant server', { ioredis: async () => redisStore({ url: await distant(url()) }) });
     refuses({
       'a wrong password': [/WRONGPASS/, () => redisStore({ url: url('wrong') })],
       'a missing password': [/NOAUTH/, () => redisRecords({ url: url('') })],
@@ -190,6 +300,11 @@ if (hasServer('redis')) {
       'node-redis': () =>
         redisStore({ client: createSentinel({ name: set().name, sentinelRootNodes: set().sentinels }), ...TIMEOUTS }),
     });
+    const sentinels = () => [REFUSED, ...set().sentinels];
+    startsWithoutError('with a sentinel down', {
+      ioredis: () => redisStore({ client: new Redis({ name: set().name, sentinels: sentinels(), ...lazy }) }),
+      'node-redis': () => redisStore({ client: createSentinel({ name: set().name, sentinelRootNodes: sentinels() }) }),
+    });
   });
 
   describe('Redis Cluster', () => {
@@ -202,6 +317,15 @@ if (hasServer('redis')) {
           ...TIMEOUTS,
         }),
     });
+    const seeds = () => [...DOWN, cluster().nodes[0]!];
+    startsWithoutError(
+      'with nodes down',
+      {
+        ioredis: () => redisStore({ client: new Cluster(seeds(), lazy) }),
+        'node-redis': () => redisStore({ client: createCluster({ rootNodes: seeds().map((socket) => ({ socket })) }) }),
+      },
+      RANDOM_STARTS,
+    );
   });
 
   describe('Redlock', () => {
@@ -209,6 +333,16 @@ if (hasServer('redis')) {
     const urls = () => servers.map((server) => server().url);
     starts(() => stopped(...servers.map((server) => server())), {
       locks: () => redlockStore({ urls: urls(), connectTimeout, nodeTimeout: '10s' }),
+    });
+    startsWithoutError('with one node down, and the others distant', {
+      locks: async () => {
+        const others = await Promise.all(urls().slice(1).map(distant));
+        return redlockStore({
+          urls: [`redis://${DOWN_HOSTS[0]}`, ...others],
+          connectTimeout: '30s',
+          nodeTimeout: '10s',
+        });
+      },
     });
     refuses({
       'a wrong database': [/DB index/, () => redlockStore({ urls: urls().map((url) => `${url}/99`) })],
@@ -234,6 +368,9 @@ if (hasServer('postgres')) {
     starts(() => stopped(server()), {
       locks: () => postgresStore({ connection: server().url, ...TIMEOUTS }),
       records: () => postgresRecords({ connection: server().url, ...TIMEOUTS }),
+    });
+    startsWithoutError('on a host with several addresses', {
+      locks: () => postgresStore({ connection: withSeveralAddresses(server().url) }),
     });
     refuses({
       'a wrong password': [/login was refused/, withUrl({ username: 'app', password: 'wrong' })],
@@ -278,6 +415,9 @@ if (hasServer('mysql')) {
       locks: () => mysqlStore({ connection: server().url, ...TIMEOUTS }),
       records: () => mysqlRecords({ connection: server().url, ...TIMEOUTS }),
     });
+    startsWithoutError('on a host with several addresses', {
+      locks: () => mysqlStore({ connection: withSeveralAddresses(server().url) }),
+    });
     refuses({
       'a wrong password': [/Access denied/, withUrl({ password: 'wrong' })],
       'a wrong database': [/Unknown database/, withUrl({ pathname: '/wrong' })],
@@ -307,12 +447,27 @@ if (hasServer('mongodb')) {
       locks: () => mongodbStore({ url: server().url, ...TIMEOUTS }),
       records: () => mongodbRecords({ url: server().url, ...TIMEOUTS }),
     });
+    startsWithoutError('on a host with several addresses', {
+      locks: () => mongodbStore({ url: withSeveralAddresses(server().url) }),
+    });
     refuses({
       'a wrong password': [/Authentication failed/, withOptions({ auth })],
       'a wrong mechanism': [/PLAIN/, withOptions({ auth, authMechanism: 'PLAIN' })],
       'a missing certificate file': [/ENOENT/, withOptions({ tls: true, tlsCAFile: '/missing.pem' })],
+      'a malformed certificate': [/PEM/, withOptions({ tls: true, ...MALFORMED.tls })],
       'a compressor that is not installed': [/snappy/, withOptions({ compressors: ['snappy'] })],
     });
+  });
+
+  describe('a replica set of MongoDB', () => {
+    const set = useServer(() => MongodbReplicaSet.start());
+    beforeAll(async () => {
+      // The start outlasts several heartbeats of the member that is down.
+      const data = { failCommands: ['createIndexes'], blockConnection: true, blockTimeMS: 1_200 };
+      await (await set().primary()).command({ configureFailPoint: 'failCommand', mode: 'alwaysOn', data });
+      await (await set().secondaries())[0]!.kill();
+    });
+    startsWithoutError('with a member down', { locks: () => mongodbStore({ url: set().url, commandTimeout: '10s' }) });
   });
 }
 
@@ -320,6 +475,11 @@ if (hasServer('etcd')) {
   describe('etcd', () => {
     const server = useServer(() => EtcdServer.start());
     starts(() => stopped(server()), { locks: () => etcdStore({ hosts: server().url, ...TIMEOUTS }) });
+    startsWithoutError('on a host with several addresses', {
+      locks: () => etcdStore({ hosts: withSeveralAddresses(server().url) }),
+    });
+    const withMembersDown = () => etcdStore({ hosts: [...DOWN_HOSTS.map((host) => `http://${host}`), server().url] });
+    startsWithoutError('with members down', { locks: withMembersDown }, RANDOM_STARTS);
     refuses({
       'a wrong login': [
         /authentication/,
@@ -333,6 +493,11 @@ if (hasServer('zookeeper')) {
   describe('ZooKeeper', () => {
     const server = useServer(() => ZookeeperServer.start());
     starts(() => stopped(server()), { locks: () => zookeeperStore({ connectionString: server().url, ...TIMEOUTS }) });
+    startsWithoutError('on a host with several addresses', {
+      locks: () => zookeeperStore({ connectionString: withSeveralAddresses(server().url) }),
+    });
+    const withMembersDown = () => zookeeperStore({ connectionString: [...DOWN_HOSTS, server().url].join() });
+    startsWithoutError('with members down', { locks: withMembersDown }, RANDOM_STARTS);
     refuses({
       'a wrong login': [
         /refuses the credentials/,

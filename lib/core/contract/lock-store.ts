@@ -271,6 +271,15 @@ export interface ListedKey extends StoreInspection {
 }
 
 /**
+ * Receives a failure that a store retries within `open()`. The start-up logs it at once, and fails with it if
+ * `startupTimeout` has elapsed.
+ *
+ * With `tentative`, the store may yet open normally, as when one member of a cluster is down or the server is slow.
+ * Such a failure only explains the error of a call that times out in the meantime.
+ */
+export type RetryListener = (cause: unknown, options?: { readonly tentative?: boolean }) => void;
+
+/**
  * The interface that a lock backend implements.
  *
  * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
@@ -307,10 +316,8 @@ export interface LockStore {
   /**
    * Connects, checks the configuration and permissions, and creates any missing tables or other objects. The engine
    * calls it again after a failure. Must reject promptly if the store is closed in the meantime.
-   *
-   * @param onRetry called with each error after which the store retries
    */
-  open(onRetry?: (cause: unknown) => void): Promise<void>;
+  open(onRetry?: RetryListener): Promise<void>;
 
   /**
    * Acquires a key. A repeated call with the same owner must find a grant whose reply was lost, and keep its position

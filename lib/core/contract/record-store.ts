@@ -1,3 +1,5 @@
+import type { RetryListener } from './lock-store.js';
+
 /**
  * The result of {@link RecordStore.acquire}.
  *
@@ -39,8 +41,8 @@ export interface RecordWatch {
 export interface RecordStore {
   /** The backend's name, for messages. */
   readonly name: string;
-  /** Connects, and creates any missing tables or other objects. */
-  open(): Promise<void>;
+  /** Connects, and creates any missing tables or other objects. See `LockStore.open()`. */
+  open(onRetry?: RetryListener): Promise<void>;
   /**
    * Acquires the key for `owner` for `lockTtl` ms, unless a record exists. Must be idempotent for one owner, who
    * retries if a reply is lost. If the owner gives up, {@link release} is called unless each error had `unsent: true`.

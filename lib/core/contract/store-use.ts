@@ -1,5 +1,5 @@
 /** What lock stores and record stores have in common. */
-interface Reusable<S> {
+export interface Reusable<S> {
   duplicate?(): S;
   close(options?: { readonly keepHolds?: boolean }): Promise<void>;
 }

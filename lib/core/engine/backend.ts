@@ -1,32 +1,24 @@
-import { keepAliveUntil } from '../../utils/clock.js';
 import { throttledLog } from '../../utils/throttled-log.js';
-import { StoreUse, type LockStore, type StoreGuarantees } from '../contract/index.js';
+import type { LockStore, StoreGuarantees } from '../contract/index.js';
 import { detailOf, LockOptionsError } from '../errors/index.js';
 import type { ResolvedLockOptions } from '../options/index.js';
 import type { LockEventHub } from './lock-events.js';
+import { NamedStore } from './named-store.js';
 
-/** A store with its name in the module. Opens the store once, and retries on the next use if opening fails. */
-export class Backend {
-  readonly store: LockStore;
-  isOpen = false;
-  /** The last error that the store reported while trying to open. */
-  lastOpenError: unknown;
-  readonly #use: StoreUse<LockStore>;
+/** A lock store of the engine. Reports its opening and its warnings as events. */
+export class Backend extends NamedStore<LockStore> {
   readonly #warn = throttledLog((warning) => this.events.emit('storeWarning', { store: this.name, warning }));
   #hasWarnedOfMinHold = false;
-  #opening: Promise<void> | undefined;
 
   constructor(
-    readonly name: string,
+    name: string,
     store: LockStore,
     private readonly events: LockEventHub,
   ) {
     if (!store.modes.includes('exclusive')) {
       throw new LockOptionsError(`The store "${name}" (${store.name}) has no exclusive mode.`);
     }
-    this.#use = new StoreUse(store);
-    this.store = this.#use.store;
-    this.store.onWarning = (warning) => this.events.emit('storeWarning', { store: name, warning });
+    super(name, store, (warning) => events.emit('storeWarning', { store: name, warning }));
   }
 
   /** Formats a store failure for an error message. */
@@ -50,30 +42,10 @@ export class Backend {
     this.events.emit('storeWarning', { store: this.name, warning });
   }
 
-  open(): Promise<void> {
-    this.#opening ??= keepAliveUntil(this.store.open((cause) => (this.lastOpenError = cause))).then(
-      () => {
-        this.isOpen = true;
-        this.lastOpenError = undefined;
-        const { name: backend, description, guarantees, warnings = [] } = this.store;
-        this.events.emit('storeOpened', { store: this.name, backend, description, guarantees });
-        for (const warning of warnings) this.events.emit('storeWarning', { store: this.name, warning });
-      },
-      (error: unknown) => {
-        this.#opening = undefined;
-        if (!this.#use.wasClosed) throw error;
-        throw new LockOptionsError(
-          `The store "${this.name}" (${this.store.name}) was closed with an earlier application of this process, and cannot be opened again. ` +
-            'Implement its duplicate() method, or create one store per application: LockModule.forRootAsync({ useFactory: () => ({ store: … }) }).',
-          error,
-        );
-      },
-    );
-    return this.#opening;
-  }
-
-  close(): Promise<void> {
-    return this.#use.close();
+  protected override onOpened(): void {
+    const { name: backend, description, guarantees, warnings = [] } = this.store;
+    this.events.emit('storeOpened', { store: this.name, backend, description, guarantees });
+    for (const warning of warnings) this.events.emit('storeWarning', { store: this.name, warning });
   }
 }
 

@@ -136,7 +136,7 @@ export class LockEngine implements LockTelemetrySource {
     this.#context.tracer = guardedTracer(tracer, (error) => this.events.onError?.(error, 'tracer'));
   }
 
-  /** Opens all stores, by default with one attempt. If one fails, closes them and throws its error. */
+  /** Opens all stores, by default without retries. If one fails, closes them and throws its error. */
   async open(wait: StartupWait = { timeout: 0 }): Promise<void> {
     try {
       await openStores(this.#backends.values(), wait, this.clock, this.shutdownAnnounced);

@@ -2,8 +2,9 @@ import { backoff } from '../../utils/backoff.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { printable } from '../../utils/printable.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
-import type { Clock } from '../contract/index.js';
+import type { Clock, LockStore, RecordStore } from '../contract/index.js';
 import { detailOf, isRetryable } from '../errors/index.js';
+import type { NamedStore } from './named-store.js';
 
 /** About as long as `TypeOrmModule` and `MongooseModule` wait for their servers. */
 export const DEFAULT_STARTUP_TIMEOUT = 30_000;
@@ -11,31 +12,27 @@ export const DEFAULT_STARTUP_TIMEOUT = 30_000;
 const RETRY_BACKOFF = { initial: 100, max: 1_000 };
 const LOG_INTERVAL_MS = 3_000;
 
-/** A lock store or a record store, with its name in the module. */
-interface Openable {
-  readonly name: string;
-  readonly store: { readonly name: string };
-  /** Makes one attempt. */
-  open(): Promise<void>;
-}
+type AnyStore = NamedStore<LockStore> | NamedStore<RecordStore>;
 
 /** How a start-up waits for its stores. */
 export interface StartupWait {
-  /** For how long failed attempts are retried, in ms. With `0`, there is one attempt. */
+  /** For how long failures are retried, in ms. With `0`, the first one ends the start-up. */
   readonly timeout: number;
   /** Receives the first failure of each store that is retried, and then one every few seconds. */
   readonly log?: ((line: string) => void) | undefined;
 }
 
 /**
- * Opens stores side by side, and retries each one whose failure is retryable. An attempt that is in progress when the
- * timeout expires may finish.
+ * Opens stores side by side, and retries each one whose failure is retryable. A failure that a store reports during an
+ * attempt counts like one that ends the attempt. When the timeout expires, a store may still open until its next
+ * failure.
  *
  * @param closed ends the retries
- * @throws the first failure that is not retried, after which no other store is retried either
+ * @throws the first failure that is not retried, after which no other store is retried either. Attempts can
+ *   still be in progress, until their stores are closed.
  */
 export async function openStores(
-  stores: Iterable<Openable>,
+  stores: Iterable<AnyStore>,
   { timeout, log }: StartupWait,
   clock: Clock,
   closed?: AbortSignal,
@@ -44,22 +41,28 @@ export async function openStores(
   const ended = new AbortController();
   const stopListening = closed && onAbort(closed, () => ended.abort(closed.reason));
 
-  const open = async (backend: Openable): Promise<void> => {
+  const open = async (named: AnyStore): Promise<void> => {
     const pause = new WakeSignal({ clock, keepAlive: true });
     onAbort(ended.signal, () => pause.fail(ended.signal.reason));
+    const isFinal = (error: unknown): boolean => clock.now() >= deadline || !isRetryable(error) || ended.signal.aborted;
     let loggedAt = -Infinity;
+    const logRetry = (error: unknown): void => {
+      const now = clock.now();
+      if (now - loggedAt < LOG_INTERVAL_MS) return;
+      loggedAt = now;
+      log?.(describeRetry(named, error, deadline - now));
+    };
     for (let retries = 0; ; retries += 1) {
       try {
-        await backend.open();
+        await new Promise<void>((resolve, reject) => {
+          named.onFailure = (cause) => (isFinal(cause) ? reject(cause) : logRetry(cause));
+          named.open().then(resolve, reject);
+        });
         return;
       } catch (error) {
-        const now = clock.now();
-        if (now >= deadline || !isRetryable(error) || ended.signal.aborted) throw error;
-        if (now - loggedAt >= LOG_INTERVAL_MS) {
-          loggedAt = now;
-          log?.(describeRetry(backend, error, deadline - now));
-        }
-        await pause.sleep(Math.min(backoff(retries, RETRY_BACKOFF), deadline - now));
+        if (isFinal(error)) throw error;
+        logRetry(error);
+        await pause.sleep(Math.min(backoff(retries, RETRY_BACKOFF), deadline - clock.now()));
       }
     }
   };
@@ -72,7 +75,7 @@ export async function openStores(
   }
 }
 
-function describeRetry({ name, store }: Openable, error: unknown, remaining: number): string {
+function describeRetry({ name, store }: AnyStore, error: unknown, remaining: number): string {
   const retry = `The start-up retries for another ${Math.ceil(remaining / 1_000)} s (startupTimeout)`;
   return printable(`The store "${name}" (${store.name}) could not be opened. ${retry}: ${detailOf(error)}`);
 }

@@ -1,10 +1,10 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
+import { NamedStore } from '../../core/engine/named-store.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/open-stores.js';
 import { ownerToken } from '../../core/engine/owner-token.js';
 import { checkLength } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
-import { RecordBackend } from '../../idempotency/record-backend.js';
 import { startupLog } from '../../nest/event-reporting.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
@@ -34,9 +34,14 @@ export function provideIdempotencyStore(
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
       const logger = new Logger('IdempotencyStore');
-      const backend = new RecordBackend('default', records, (warning) => logger.warn(warning));
+      const backend = new NamedStore('default', records, (warning) => logger.warn(warning));
       registry.registerSource(nonReentrant(backend.store, outageReporter(logger)));
-      await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(logger) }, systemClock);
+      try {
+        await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(logger) }, systemClock);
+      } catch (error) {
+        await backend.close();
+        throw error;
+      }
       // The store itself is not the provider: its #private members would throw behind an instrument's Proxy.
       return { onApplicationShutdown: () => backend.close() };
     },

@@ -32,7 +32,7 @@ class LongerSessions implements LockStore {
   readonly name: string;
   readonly guarantees: LockStore['guarantees'];
   readonly modes: LockStore['modes'];
-  readonly open: LockStore['open'] = (onError) => this.store.open(onError);
+  readonly open: LockStore['open'] = (onRetry) => this.store.open(onRetry);
   readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
   readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
   readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);

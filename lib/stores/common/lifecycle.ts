@@ -1,3 +1,4 @@
+import type { RetryListener } from '../../core/contract/index.js';
 import type { LockStoreError } from '../../core/errors/index.js';
 import { attempt } from '../../utils/attempt.js';
 import { asOpenError, closedError, notOpenError } from './store-errors.js';
@@ -6,8 +7,7 @@ import { asOpenError, closedError, notOpenError } from './store-errors.js';
 export interface Opening {
   /** Aborted when the store is closed. The attempt must then fail immediately. */
   readonly signal: AbortSignal;
-  /** Called with each failure that is retried. */
-  readonly onRetry: (cause: unknown) => void;
+  readonly onRetry: RetryListener;
 }
 
 interface LifecycleSteps<T> {
@@ -52,9 +52,12 @@ export class Lifecycle<T> {
     return attempt(() => work(this.get()));
   }
 
-  async open(onRetry: Opening['onRetry'] = () => undefined): Promise<void> {
+  async open(onRetry?: RetryListener): Promise<void> {
     if (this.#closing) throw closedError(this.steps.name);
-    this.#opening ??= this.steps.open({ signal: this.#closed.signal, onRetry });
+    this.#opening ??= this.steps.open({
+      signal: this.#closed.signal,
+      onRetry: (cause, options) => onRetry?.(asOpenError(cause), options),
+    });
     const opening = this.#opening;
     try {
       this.#opened = { resources: await opening };

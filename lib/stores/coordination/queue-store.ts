@@ -6,6 +6,7 @@ import {
   type ListedKey,
   type ListRequest,
   type LockStore,
+  type RetryListener,
   type StoreGuarantees,
   type StoreInspection,
 } from '../../core/contract/index.js';
@@ -97,7 +98,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.dialect.warnings ?? [];
   }
 
-  open(onRetry?: (cause: unknown) => void): Promise<void> {
+  open(onRetry?: RetryListener): Promise<void> {
     return this.#lifecycle.open(onRetry);
   }
 

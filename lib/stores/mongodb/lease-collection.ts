@@ -1,10 +1,10 @@
 import { createHash, randomUUID } from 'node:crypto';
 import type { Collection, Document, Filter } from 'mongodb';
-import { systemClock } from '../../core/contract/index.js';
+import { systemClock, type RetryListener } from '../../core/contract/index.js';
 import { isUnsent } from '../../core/errors/index.js';
 import { KeyMap } from '../../utils/key-map.js';
 import type { LeaseRequest } from '../common/lease-hold.js';
-import { Lifecycle, type Opening } from '../common/lifecycle.js';
+import { Lifecycle } from '../common/lifecycle.js';
 import { trackingUnsent } from '../common/store-errors.js';
 import { Throttle } from '../common/throttle.js';
 import { connect, serverTimeoutOf, type Connection } from './mongodb-client.js';
@@ -130,7 +130,7 @@ export class LeaseCollection<T extends Document> {
     });
   }
 
-  open(onRetry?: Opening['onRetry']): Promise<void> {
+  open(onRetry?: RetryListener): Promise<void> {
     return this.#lifecycle.open(onRetry);
   }
 

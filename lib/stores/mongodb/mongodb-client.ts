@@ -73,7 +73,10 @@ export async function connect<T extends Document>(
 ): Promise<Connection<T>> {
   const client = await createClient(settings);
   // Until `connectTimeout` has elapsed, only this event tells why a server cannot be reached.
-  client.on('serverHeartbeatFailed', ({ failure }) => onRetry(failure));
+  let isEveryServerDown = false;
+  client.on('serverHeartbeatFailed', ({ failure }) =>
+    onRetry(startUpError(failure, settings), { tentative: !isEveryServerDown }),
+  );
   const database = client.db(settings.database);
   // These replace the settings of the client, which has read them from the application's connection string.
   const collectionWith = (writeConcern: WriteConcernSettings) =>
@@ -87,7 +90,9 @@ export async function connect<T extends Document>(
   // After 7.0, a standalone server confirms a majority write before it is in the journal, even with `journal: true`.
   // Older ones wait, and refuse that option if they have no journal, as under mongodb-memory-server.
   client.on('topologyDescriptionChanged', ({ newDescription }) => {
-    for (const { type, maxWireVersion } of newDescription.servers.values()) {
+    const servers = [...newDescription.servers.values()];
+    isEveryServerDown = servers.every(({ error }) => error);
+    for (const { type, maxWireVersion } of servers) {
       const needsJournal = type === 'Standalone' && maxWireVersion > WIRE_VERSION_7_0;
       // While the server is down, commands wait for it, and keep the last write concern.
       if (type !== 'Unknown') collection = needsJournal ? collectionWith({ w: 1, journal: true }) : majority;

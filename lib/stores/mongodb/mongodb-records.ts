@@ -1,4 +1,10 @@
-import { duplicable, systemClock, type RecordState, type RecordStore } from '../../core/contract/index.js';
+import {
+  duplicable,
+  systemClock,
+  type RecordState,
+  type RecordStore,
+  type RetryListener,
+} from '../../core/contract/index.js';
 import { sleep } from '../../utils/clock.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import type { LeaseRequest } from '../common/lease-hold.js';
@@ -56,8 +62,8 @@ class MongodbRecords implements RecordStore {
     });
   }
 
-  open(): Promise<void> {
-    return this.#leases.open();
+  open(onRetry?: RetryListener): Promise<void> {
+    return this.#leases.open(onRetry);
   }
 
   async acquire(

@@ -10,6 +10,7 @@ import {
   type LockStore,
   type RenewOutcome,
   type RenewRequest,
+  type RetryListener,
   type StoreGuarantees,
   type StoreHold,
   type StoreInspection,
@@ -111,7 +112,7 @@ class MongodbStore implements LockStore {
     });
   }
 
-  open(onRetry?: (cause: unknown) => void): Promise<void> {
+  open(onRetry?: RetryListener): Promise<void> {
     return this.#leases.open(onRetry);
   }
 

@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../../lib/core/contract/index.js';
+import { NamedStore } from '../../../lib/core/engine/named-store.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../../lib/core/engine/open-stores.js';
 import type { RecordStore } from '../../../lib/idempotency/index.js';
 import { createLockService, type StandaloneLockService } from '../../../lib/index.js';
@@ -41,7 +42,7 @@ export class Instance {
     const records = await createRecords(config);
     const instance = new Instance(locks, records);
     try {
-      const backends = records ? [{ name: 'default', store: records, open: () => records.open() }] : [];
+      const backends = records ? [new NamedStore('default', records, () => undefined)] : [];
       await openStores(backends, { timeout: startupTimeout }, systemClock);
       return instance;
     } catch (error) {

@@ -2,6 +2,7 @@ import {
   isListed,
   type ListedKey,
   type ListRequest,
+  type RetryListener,
   type StoreHolder,
   type StoreInspection,
 } from '../../../core/contract/index.js';
@@ -228,7 +229,7 @@ async function probe(
   requests: EtcdRequests,
   names: EtcdNames,
   timeout: number,
-  onRetry: (cause: unknown) => void,
+  onRetry: RetryListener,
 ): Promise<string[]> {
   const until = performance.now() + timeout;
   const left = (): number => Math.max(1, until - performance.now());

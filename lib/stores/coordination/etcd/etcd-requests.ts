@@ -1,10 +1,9 @@
-import { systemClock } from '../../../core/contract/index.js';
+import { systemClock, type RetryListener } from '../../../core/contract/index.js';
 import { bounded } from '../../../core/deadline.js';
 import type { LockError, LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
-import type { Opening } from '../../common/lifecycle.js';
 import type { EtcdEndpoints, Send } from './etcd-client.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
 import {
@@ -34,8 +33,6 @@ export interface TimedReply<T> {
   readonly repeated: boolean;
 }
 
-type OnRetry = Opening['onRetry'];
-
 const maybeApplied = new WeakSet<object>();
 
 /** Whether the request that failed with `error` may have been applied, or may still be. */
@@ -60,7 +57,7 @@ export class EtcdRequests {
    * @param onRetry called with each failure that is retried
    * @throws LockStoreError
    */
-  request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: OnRetry): Promise<TimedReply<T>> {
+  request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: RetryListener): Promise<TimedReply<T>> {
     if (this.closed) return Promise.reject(this.closed);
     return new Request(this, send, timeout, onRetry).run();
   }
@@ -96,7 +93,7 @@ export class EtcdRequests {
    * @param ID chosen by the caller, so that a retry does not create a second lease
    * @param TTL in seconds
    */
-  grantLease(ID: string, TTL: number, timeout?: number, onRetry?: OnRetry): Promise<TimedReply<{ TTL: string }>> {
+  grantLease(ID: string, TTL: number, timeout?: number, onRetry?: RetryListener): Promise<TimedReply<{ TTL: string }>> {
     return this.request((rpc, options) => rpc.leaseGrant({ TTL, ID }, options), timeout, onRetry);
   }
 
@@ -116,7 +113,7 @@ class Request<T> {
     private readonly requests: EtcdRequests,
     private readonly send: Send<T>,
     private readonly timeout: number,
-    private readonly onRetry?: OnRetry,
+    private readonly onRetry?: RetryListener,
   ) {}
 
   async run(): Promise<TimedReply<T>> {
@@ -138,7 +135,8 @@ class Request<T> {
         }
         const reported = this.#reported(error);
         if (this.requests.closed || !failure.transient || this.#left() <= 0) throw reported;
-        this.onRetry?.(reported);
+        // Tentative during the first round through the members.
+        this.onRetry?.(reported, { tentative: failures < endpoints.hosts.length });
       }
       // Back off after each round through the members.
       const rounds = (failures + 1) / endpoints.hosts.length;

@@ -1,5 +1,5 @@
 import { EventEmitter, once } from 'node:events';
-import { systemClock } from '../../../core/contract/index.js';
+import { systemClock, type RetryListener } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
@@ -98,7 +98,7 @@ export class ZookeeperConnection {
   /** The reason why the connection has ended permanently. */
   ended: LockError | undefined;
   /** Called for each failed connection attempt. */
-  onRetry: ((cause: unknown) => void) | undefined;
+  onRetry: RetryListener | undefined;
 
   /** The start of the latest connection attempt. */
   #since = -Infinity;
@@ -121,9 +121,12 @@ export class ZookeeperConnection {
     client.on('state', this.#onState);
     this.#stopWatchingPhase = onPhase(client, (phase) => this.#phaseChanged(phase));
     if (this.owned) {
+      let failures = 0;
       onFailure(client, (failure) => {
         this.#failure = failure;
-        this.onRetry?.(this.unreachable());
+        failures += 1;
+        // Tentative during the first round through the servers.
+        this.onRetry?.(this.unreachable(), { tentative: failures <= address.split(',').length });
       });
       client.connect();
     } else if (isConnected(client)) this.#changed(CLIENT_STATE.connected);

@@ -1,4 +1,4 @@
-import type { LockMode, StoreInspection } from '../../../core/contract/index.js';
+import type { LockMode, RetryListener, StoreInspection } from '../../../core/contract/index.js';
 import type { LockStoreError } from '../../../core/errors/index.js';
 import { Lifecycle, type Opening } from '../../common/lifecycle.js';
 
@@ -42,7 +42,7 @@ export abstract class ClientStore<S extends ClientResources> {
     return this.lifecycle.current?.warnings ?? [];
   }
 
-  open(onRetry?: (cause: unknown) => void): Promise<void> {
+  open(onRetry?: RetryListener): Promise<void> {
     return this.lifecycle.open(onRetry);
   }
 

@@ -160,7 +160,12 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
     if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
     client.on('ready', () => this.#emit(client, 'ready'));
-    client.on('error', (error) => this.#emit(client, 'error', error));
+    let lastError: unknown;
+    client.on('error', (error) => {
+      // A cluster client emits the error of a root node twice, which would look like a failed retry.
+      if (error !== lastError) this.#emit(client, 'error', error);
+      lastError = error;
+    });
     return client;
   }
 

@@ -1,4 +1,4 @@
-import { systemClock } from '../../../core/contract/index.js';
+import { systemClock, type RetryListener } from '../../../core/contract/index.js';
 import { bounded } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
@@ -11,7 +11,8 @@ const SILENCE_REPORT_DELAY_MS = 250;
 /** The pause before a silent node is probed again, after the client has given up on the previous PING. */
 const PROBE_DELAY_MS = 100;
 
-interface PendingWait extends Pick<ReadinessWait, 'key' | 'onRetry'> {
+interface PendingWait extends Pick<ReadinessWait, 'key'> {
+  onFailure(failure: LockStoreError): void;
   resolve(): void;
   reject(error: unknown): void;
 }
@@ -22,8 +23,11 @@ interface ReadinessWait {
   /** The maximum wait, in ms. */
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
-  /** Called with each failure that the client retries. */
-  readonly onRetry?: ((cause: unknown) => void) | undefined;
+  /**
+   * Called for each failure that the client retries. A failure is tentative until it recurs, because a client for a
+   * cluster or for Sentinel can report a node that is down, and then connect through another.
+   */
+  readonly onRetry?: RetryListener | undefined;
 }
 
 /**
@@ -48,10 +52,9 @@ export class Readiness {
       },
       ended: () => this.#each((each) => each.reject(this.#unreachableError())),
       failed: (error) => {
-        if (!this.#supersedes(error)) return;
-        this.#lastError = error;
+        if (this.#supersedes(error)) this.#lastError = error;
         const failure = toLockError(error, driver.address);
-        this.#each((each) => (failure.retryable ? each.onRetry?.(failure) : each.reject(failure)));
+        this.#each((each) => (failure.retryable ? each.onFailure(failure) : each.reject(failure)));
       },
     });
   }
@@ -93,14 +96,18 @@ export class Readiness {
     if (this.isReady(key)) return;
     this.driver.start();
 
+    const report = (tentative: boolean): void => onRetry?.(this.#unreachableError(), { tentative });
+    const seen = new Set<string>();
+    const onFailure = ({ message }: LockStoreError): void => {
+      report(!seen.has(message));
+      seen.add(message);
+    };
     let waiter: PendingWait | undefined;
     const ready = new Promise<void>((resolve, reject) => {
-      waiter = { key, resolve, reject, onRetry };
+      waiter = { key, resolve, reject, onFailure };
       this.#waiters.add(waiter);
     });
-    const early =
-      onRetry &&
-      systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () => onRetry(this.#unreachableError()));
+    const early = onRetry && systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () => report(true));
     try {
       await bounded(() => (signal ? unlessAborted(ready, signal) : ready), {
         timeout,

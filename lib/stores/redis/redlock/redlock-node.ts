@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { systemClock, type TransferRequest } from '../../../core/contract/index.js';
+import { systemClock, type RetryListener, type TransferRequest } from '../../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
@@ -123,7 +123,7 @@ export class RedlockNode {
   }
 
   /** Connects, and runs the start-up check that the node must pass before it votes. */
-  async start(timeout: number, onRetry: (cause: unknown) => void): Promise<void> {
+  async start(timeout: number, onRetry: RetryListener): Promise<void> {
     const deadline = systemClock.now() + timeout;
     await this.#connection.readiness.wait({ timeout, onRetry });
     await this.#check(Math.max(1, deadline - systemClock.now()));

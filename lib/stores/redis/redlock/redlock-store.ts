@@ -6,6 +6,7 @@ import {
   type LockStore,
   type RenewOutcome,
   type RenewRequest,
+  type RetryListener,
   type StoreGuarantees,
   type StoreHold,
   type TransferRequest,
@@ -221,8 +222,15 @@ class RedlockResources implements ClientResources {
     await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));
   }
 
-  async #connect(onRetry: Opening['onRetry']): Promise<void> {
-    const started = this.nodes.map((node) => node.start(this.settings.connectTimeout, onRetry));
+  async #connect(onRetry: RetryListener): Promise<void> {
+    const down = new Set<RedlockNode>();
+    const started = this.nodes.map((node) =>
+      node.start(this.settings.connectTimeout, (cause, { tentative = false } = {}) => {
+        if (!tentative) down.add(node);
+        const hasMajorityLeft = down.size < this.nodes.length / 2;
+        onRetry(cause, { tentative: tentative || hasMajorityLeft });
+      }),
+    );
     const quorum = await broadcast(this.nodes, {
       request: (_, index) => started[index] as Promise<void>,
       decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ permanent }) => permanent),

@@ -1,5 +1,11 @@
 import { randomBytes } from 'node:crypto';
-import { duplicable, type RecordState, type RecordStore, type RecordWatch } from '../../../core/contract/index.js';
+import {
+  duplicable,
+  type RecordState,
+  type RecordStore,
+  type RecordWatch,
+  type RetryListener,
+} from '../../../core/contract/index.js';
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { readRecordOptions } from '../../common/records.js';
@@ -137,8 +143,8 @@ class RedisRecords implements RecordStore {
     });
   }
 
-  open(): Promise<void> {
-    return this.#lifecycle.open();
+  open(onRetry?: RetryListener): Promise<void> {
+    return this.#lifecycle.open(onRetry);
   }
 
   async acquire(

@@ -1,0 +1,65 @@
+import { keepAliveUntil } from '../../utils/clock.js';
+import { StoreUse, type LockStore, type RecordStore, type RetryListener, type Reusable } from '../contract/index.js';
+import { LockOptionsError } from '../errors/index.js';
+
+/**
+ * A lock store or a record store, with its name in the module. Opens the store once, and retries on the next use if
+ * opening fails.
+ */
+export class NamedStore<S extends (LockStore | RecordStore) & Reusable<S>> {
+  readonly store: S;
+  isOpen = false;
+  /** The last known reason why the store is not open. It can come from an attempt that is still in progress. */
+  lastOpenError: unknown;
+  /** Set by the start-up. Called with each failure that the store retries within an attempt, unless it is tentative. */
+  onFailure: ((cause: unknown) => void) | undefined;
+  readonly #use: StoreUse<S>;
+  #opening: Promise<void> | undefined;
+
+  constructor(
+    readonly name: string,
+    store: S,
+    warn: (warning: string) => void,
+  ) {
+    this.#use = new StoreUse(store);
+    this.store = this.#use.store;
+    this.store.onWarning = warn;
+  }
+
+  /** Makes one attempt, or joins the one in progress. */
+  open(): Promise<void> {
+    const onRetry: RetryListener = (cause, { tentative = false } = {}) => {
+      // A member of a cluster can go on failing after the others have opened the store.
+      if (this.isOpen) return;
+      this.lastOpenError = cause;
+      if (!tentative) this.onFailure?.(cause);
+    };
+    this.#opening ??= keepAliveUntil(this.store.open(onRetry)).then(
+      () => {
+        this.isOpen = true;
+        this.lastOpenError = undefined;
+        this.onOpened?.();
+      },
+      (error: unknown) => {
+        this.#opening = undefined;
+        this.lastOpenError = this.#use.wasClosed ? this.#reuseError(error) : error;
+        throw this.lastOpenError;
+      },
+    );
+    return this.#opening;
+  }
+
+  close(): Promise<void> {
+    return this.#use.close();
+  }
+
+  protected onOpened?(): void;
+
+  #reuseError(cause: unknown): LockOptionsError {
+    return new LockOptionsError(
+      `The store "${this.name}" (${this.store.name}) was closed with an earlier application of this process, and cannot be opened again. ` +
+        'Implement its duplicate() method, or create one store per application, in forRootAsync({ useFactory }).',
+      cause,
+    );
+  }
+}
