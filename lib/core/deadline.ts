@@ -1,29 +1,53 @@
 import { attempt } from '../utils/attempt.js';
-import { systemClock, type Timer } from './contract/index.js';
+import { systemClock, type Clock, type Timer } from './contract/index.js';
 import { LockStoreError } from './errors/index.js';
+
+/** A store that has not replied for this long counts as unavailable when a wait ends. */
+export const MAX_SILENCE_MS = 250;
+
+/**
+ * Runs `callback` after two event loop iterations. After a stall, Node runs timers before I/O, so a reply that has
+ * already arrived must be read first. Some clients deliver it one iteration later.
+ */
+function afterPendingIo(callback: () => void): Timer {
+  let immediate = setImmediate(() => (immediate = setImmediate(callback)));
+  return { cancel: () => clearImmediate(immediate) };
+}
+
+/**
+ * Defers the verdict on a silent store, because a stall of the event loop, such as from refusing thousands of waiters,
+ * delays both replies and requests. The store gets back the time by which the timeout is late, up to
+ * {@link MAX_SILENCE_MS}.
+ *
+ * @param deadline the time on `clock` at which the timeout was due
+ * @returns `undefined` if there was no stall, and `callback` has already run
+ */
+export function afterStall(clock: Clock, deadline: number, callback: () => void): Timer | undefined {
+  // Neither the clock of a test nor fake timers advance during a stall. Real timers are always slightly late.
+  if (clock !== systemClock || clock.now() <= deadline) {
+    callback();
+    return undefined;
+  }
+  let timer = afterPendingIo(() => {
+    timer = clock.after(Math.min(clock.now() - deadline, MAX_SILENCE_MS), callback, true);
+  });
+  return { cancel: () => timer.cancel() };
+}
 
 /** The timeout of a request to a server. */
 export class Deadline {
-  readonly #timer: Timer;
-  #isCancelled = false;
+  #timer: Timer;
 
   /** Calls `onLate` after `timeout` ms, unless the deadline is cancelled first. */
   constructor(timeout: number, onLate: () => void) {
     // Node's timers can fire up to 1 ms early.
-    this.#timer = systemClock.after(Math.max(0, Math.ceil(timeout)) + 1, () => this.#expire(onLate));
+    this.#timer = systemClock.after(Math.max(0, Math.ceil(timeout)) + 1, () => {
+      this.#timer = afterPendingIo(onLate);
+    });
   }
 
   cancel(): void {
-    this.#isCancelled = true;
     this.#timer.cancel();
-  }
-
-  /**
-   * Defers the timeout by two event loop iterations. After a stall, Node runs timers before I/O, so a reply that has
-   * already arrived must be read first. Some clients deliver it one iteration later.
-   */
-  #expire(onLate: () => void): void {
-    setImmediate(() => setImmediate(() => this.#isCancelled || onLate()));
   }
 }
 

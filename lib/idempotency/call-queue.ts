@@ -1,6 +1,6 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
-import { Deadline } from '../core/deadline.js';
-import { MAX_SILENCE_MS, RETRY_BACKOFF } from '../core/engine/acquirer.js';
+import { afterStall, MAX_SILENCE_MS } from '../core/deadline.js';
+import { RETRY_BACKOFF } from '../core/engine/acquirer.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import type { NamedStore } from '../core/engine/named-store.js';
 import {
@@ -234,26 +234,35 @@ export class CallQueue {
     const { wait } = waiter.call;
     const isFailing = this.#failure !== undefined;
     if (waiter.isSurplus) {
-      const refuse = (): void => this.#reject(waiter, this.#diagnose(waiter));
-      // Two deadlines in a row: if a stall of the event loop delays the request, the store still has the second one.
+      // Two timers in a row: if a stall of the event loop delays the request, the store still has the second one.
       const half = Math.min(wait || Infinity, MAX_SURPLUS_WAIT_MS) / 2;
-      if (isFailing) refuse();
-      else waiter.timer = new Deadline(half, () => (waiter.timer = new Deadline(half, refuse)));
+      if (isFailing) this.#reject(waiter, this.#diagnose(waiter));
+      else waiter.timer = this.clock.after(half, () => this.#awaitDeadline(waiter, this.clock.now() + half), true);
     } else if (wait > 0) {
-      this.#awaitDeadline(waiter, wait);
+      this.#awaitDeadline(waiter, waiter.since + wait);
     } else if (isFailing) {
       // A single attempt must not wait for an earlier call's backoff.
       this.#wakeSignal.notify();
     }
   }
 
-  #awaitDeadline(waiter: QueuedCall, wait: number): void {
-    const left = (): number => waiter.since + wait - this.clock.now();
+  #awaitDeadline(waiter: QueuedCall, deadline: number): void {
+    const left = (): number => deadline - this.clock.now();
     // Node's timers can fire up to 1 ms early.
-    const onTimer = (): void =>
-      left() > 0 ? this.#awaitDeadline(waiter, wait) : this.#reject(waiter, this.#diagnose(waiter));
+    const onTimer = (): void => (left() > 0 ? this.#awaitDeadline(waiter, deadline) : this.#timeOut(waiter, deadline));
     // A caller awaits the outcome, so this timer keeps the process alive.
     waiter.timer = this.clock.after(Math.max(1, left()), onTimer, true);
+  }
+
+  /** @param deferredAt when the verdict was last deferred. That happens once for each silence of the store. */
+  #timeOut(waiter: QueuedCall, deadline: number, deferredAt = -Infinity): void {
+    const now = this.clock.now();
+    const isSilent = this.#running === undefined && this.#failure === undefined;
+    if (isSilent && Math.max(waiter.since, this.#runningUntil) > deferredAt) {
+      waiter.timer = afterStall(this.clock, deadline, () => this.#timeOut(waiter, deadline, now));
+    } else {
+      this.#reject(waiter, this.#diagnose(waiter));
+    }
   }
 
   /** Decides whether a wait ends because of a run in flight or because of an outage. */

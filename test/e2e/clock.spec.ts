@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, type ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
@@ -38,6 +38,25 @@ describe('an injected clock', () => {
     await start({ providers: [Feed] });
     await clock.advance(60_000);
     expect(electedAt).toEqual([0, 60_000]);
+  });
+
+  it('times the wait of an idempotent call beyond maxWaiters for a silent store', async () => {
+    const records = memoryRecords({ clock });
+    await start({ imports: [IdempotencyModule.forRoot({ records, clock, maxWaiters: 0 })] });
+    const [reply, acquire] = [new Gate(), records.acquire.bind(records)];
+    records.acquire = (...args) => reply.pass().then(() => acquire(...args));
+    const run = () => app.get(IdempotencyService).run('k', () => 'ran');
+    const [admitted, onRefusal] = [run(), jest.fn()];
+    run().catch(onRefusal);
+    try {
+      await clock.advance(999);
+      expect(onRefusal).not.toHaveBeenCalled();
+      await clock.advance(1);
+      expect(onRefusal).toHaveBeenCalledWith(expect.objectContaining({ code: 'LOCK_UNAVAILABLE' }));
+    } finally {
+      reply.open();
+    }
+    expect(await admitted).toBe('ran');
   });
 
   it('times the wait, renewal and retention of an idempotent call', async () => {

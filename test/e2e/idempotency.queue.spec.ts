@@ -5,8 +5,8 @@ import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } 
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { elapse } from '../support/time.js';
-import { useVirtualTime } from '../support/virtual-time.js';
+import { block, elapse, nextTurn } from '../support/time.js';
+import { inRealTime, useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 
@@ -157,13 +157,24 @@ it("applies each call's own wait, and leaves nothing behind", async () => {
   expect([watching.mock.calls.length, jest.getTimerCount() - before]).toEqual([1, 0]);
 });
 
+it(
+  'does not report a stall of the event loop as an outage',
+  inRealTime(async () => {
+    const records = memoryRecords();
+    const { idempotency } = await start({ records });
+    await records.acquire('k', 'another process', '', 60_000);
+    const acquire = records.acquire.bind(records);
+    records.acquire = (...args) => nextTurn().then(() => elapse(40).then(() => acquire(...args)));
+    const outcome = caught(idempotency.run('k', { wait: 100 }, () => 'ran'));
+    block(400);
+    expect(await outcome).toMatchObject({ code: 'IDEMPOTENCY_CONFLICT' });
+  }),
+);
+
 describe('maxWaiters', () => {
   /** Returns the result or the error code of each call. */
   const outcomesOf = (calls: Promise<unknown>[]) =>
     Promise.all(calls.map((call) => call.catch((error: unknown) => (error as { code: string }).code)));
-
-  /** A surplus call has two deadlines, and in virtual time each `Deadline` expires 3 ms late. */
-  const DEADLINE_DELAY_MS = 6;
 
   it('admits 100 calls behind the first one by default, and refuses the others before the run ends', async () => {
     const { idempotency } = await start();
@@ -196,7 +207,7 @@ describe('maxWaiters', () => {
 
   it.each([
     ['fails', () => Promise.reject(new Error('no connection')), 0],
-    ['is silent', () => elapse(3_000).then(() => Promise.reject(new Error('no reply'))), 1_000 + DEADLINE_DELAY_MS],
+    ['is silent', () => elapse(3_000).then(() => Promise.reject(new Error('no reply'))), 1_000],
   ])('reports an outage to the surplus calls if the store %s', async (_, reply, after) => {
     const { records, acquire } = counted();
     const { idempotency } = await start({ records, maxWaiters: 1 });
@@ -223,7 +234,7 @@ describe('maxWaiters', () => {
     acquire.mockImplementationOnce(() => elapse(3_000).then(() => Promise.reject(new Error('no reply'))));
     const [admitted, begun] = [idempotency.run('k', () => 'ran'), performance.now()];
     expect(await outcomesOf([idempotency.run('k', { wait }, () => 'ran')])).toEqual(['LOCK_UNAVAILABLE']);
-    expect(performance.now() - begun).toBe(expected + DEADLINE_DELAY_MS);
+    expect(performance.now() - begun).toBe(expected);
     await admitted;
   });
 

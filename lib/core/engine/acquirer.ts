@@ -8,6 +8,7 @@ import {
   type HolderInfo,
   type QueueStatus,
 } from '../contract/index.js';
+import { MAX_SILENCE_MS } from '../deadline.js';
 import { detailOf, isUnsent } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
@@ -21,8 +22,6 @@ const POLL_BACKOFF = { initial: 50, max: 500 };
 export const RETRY_BACKOFF = { initial: 20, max: 500 };
 /** How long a call with `wait: 0` waits for the store's first connection. */
 const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
-/** A store that has not replied for this long counts as unavailable when a wait ends. */
-export const MAX_SILENCE_MS = 250;
 
 /** The in-process queue on whose behalf an {@link Acquirer} runs. */
 interface AcquirerListener {

@@ -1,7 +1,8 @@
 import { Fifo } from '../../utils/fifo.js';
 import type { QueueStatus, Timer } from '../contract/index.js';
+import { MAX_SILENCE_MS } from '../deadline.js';
 import { isRetryable, LockShutdownError } from '../errors/index.js';
-import { Acquirer, MAX_SILENCE_MS } from './acquirer.js';
+import { Acquirer } from './acquirer.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
 import { canHandOff, canJoinGroup } from './hand-off.js';
@@ -105,7 +106,11 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (this.#exclusiveLease === undefined && acquirer?.isContended) acquirer.refreshStatus();
   }
 
-  refuse(waiter: Waiter, refusal = this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter)): void {
+  diagnose(waiter: Waiter): Refusal {
+    return this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter);
+  }
+
+  refuse(waiter: Waiter, refusal = this.diagnose(waiter)): void {
     this.#reject(waiter, refusal);
     this.#advance();
   }
@@ -401,7 +406,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     const { request } = waiter;
     if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
     if (this.waiters - this.#freePermits(waiter) >= request.maxWaiters) return this.#queueFull(waiter);
-    if (waiter.isOverdue) return this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter);
+    if (waiter.isOverdue) return this.diagnose(waiter);
     if (!waiter.isSingleAttempt) return undefined;
     // An earlier outage may have ended, so only contention refuses a single attempt at once.
     const obstacle = this.#obstacle(waiter);

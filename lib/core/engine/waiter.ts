@@ -1,6 +1,7 @@
 import { onAbort } from '../../utils/cancellation.js';
 import type { Queued } from '../../utils/fifo.js';
 import type { Timer } from '../contract/index.js';
+import { afterStall } from '../deadline.js';
 import { LockContendedError, LockReentrancyError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend.js';
 import type { Caller } from './caller.js';
@@ -40,8 +41,10 @@ export interface WaiterQueue {
   readonly holds: readonly Hold[];
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
-  /** Ends the wait. By default, the refusal is derived from the store's last status. */
-  refuse(waiter: Waiter, refusal?: Refusal): void;
+  /** Returns the refusal for a wait that ends now, which is derived from the store's last status. */
+  diagnose(waiter: Waiter): Refusal;
+  /** Ends the wait. */
+  refuse(waiter: Waiter, refusal: Refusal): void;
 }
 
 interface WaiterOptions {
@@ -188,7 +191,7 @@ export class Waiter implements Queued<Waiter>, Activity {
 
   #startTimeout(queue: WaiterQueue): void {
     const { wait } = this.request;
-    const awaitDeadline = (): void => this.#at(this.#deadline, () => queue.refuse(this));
+    const awaitDeadline = (): void => this.#at(this.#deadline, () => this.#timeOut(queue));
     if (wait < MIN_REFRESHED_WAIT_MS) {
       awaitDeadline();
       return;
@@ -197,6 +200,18 @@ export class Waiter implements Queued<Waiter>, Activity {
       awaitDeadline();
       queue.refreshStatus(this);
     });
+  }
+
+  /** @param deferredAt when the verdict was last deferred. That happens once for each silence of the store. */
+  #timeOut(queue: WaiterQueue, deferredAt = -Infinity): void {
+    const { clock } = this.context;
+    const now = clock.now();
+    const refusal = queue.diagnose(this);
+    if (refusal.kind === 'unavailable' && refusal.cause === undefined && now - refusal.silentFor > deferredAt) {
+      this.#timer = afterStall(clock, this.#deadline, () => this.#timeOut(queue, now));
+    } else {
+      queue.refuse(this, refusal);
+    }
   }
 
   /** Calls back at `time`, and keeps the process alive until then. */

@@ -1,19 +1,20 @@
-import { afterEach, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { elapse } from '../../support/time.js';
-import { useVirtualTime } from '../../support/virtual-time.js';
+import { block, elapse, nextTurn } from '../../support/time.js';
+import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
 
-/** A healthy store with a latency of 40 ms. */
-function distant(): LockStore {
+/** A store that sends its requests at the end of the turn, as one with batches does. */
+function distant(latency = 40): LockStore {
   const store = memoryStore();
   const acquire = store.acquire.bind(store);
   return Object.assign(store, {
     acquire: async (request: Parameters<typeof acquire>[0]) => {
-      await elapse(40);
+      await nextTurn();
+      await elapse(latency);
       return acquire(request);
     },
   });
@@ -29,4 +30,46 @@ it('reports a wait spent behind local callers as contended, even while a request
   // Most of the wait is spent in the local queue. At the timeout, the request has been in flight for 20 ms.
   setTimeout(() => void holding.release(), 80);
   await expect(waiting).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+});
+
+describe('a stall of the event loop', () => {
+  const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
+
+  it(
+    'that the refusal of many waiters causes is not reported as an outage',
+    inRealTime(async () => {
+      process = new TestEngine(distant(5));
+      const holding = await process.acquire('k', { handOff: false });
+      // Each release is followed by a new request, so one is in flight at nearly any time.
+      const outcomes = Array.from({ length: 300 }, () =>
+        process.acquire('k', { wait: 100, handOff: false }).then(
+          (hold) => void hold.release(),
+          (error: unknown) => {
+            block(3);
+            return codeOf(error);
+          },
+        ),
+      );
+      setTimeout(() => void holding.release(), 80);
+      expect(new Set((await Promise.all(outcomes)).filter(Boolean))).toEqual(new Set(['LOCK_CONTENDED']));
+    }),
+  );
+
+  it.each([
+    { store: 'a healthy store', latency: 40, code: 'LOCK_CONTENDED' },
+    // It replies 150 ms after the longest extension of the wait.
+    { store: 'a silent store', latency: 400, code: 'LOCK_UNAVAILABLE' },
+  ])('that delays a request to $store ends the wait with $code', ({ latency, code }) =>
+    inRealTime(async () => {
+      const store = distant(latency);
+      const rival = new TestEngine(store);
+      await rival.acquire('k');
+      process = new TestEngine(store);
+      await process.engine.open();
+      const outcome = process.acquire('k', { wait: 100 }).catch(codeOf);
+      block(600);
+      expect(await outcome).toBe(code);
+      await rival.close();
+    })(),
+  );
 });
