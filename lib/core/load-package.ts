@@ -98,9 +98,10 @@ export async function loadPackage<Names extends object>(
 
 /**
  * Returns whether the package itself is missing, as opposed to a module that it requires. Node, Yarn Plug'n'Play and
- * bundlers agree on the error codes, but not on the messages.
+ * bundlers agree on the error codes, but not on the messages. The error of Vite's stub has no code.
  */
 function isMissing(name: string, error: unknown): boolean {
+  if (detailOf(error).startsWith(`Could not resolve "${name}" imported by`)) return true;
   const { code, requireStack = [] } = Object(error) as { code?: unknown; requireStack?: readonly string[] };
   const hasRun = requireStack.some((file) => file.replaceAll('\\', '/').includes(`/node_modules/${name}/`));
   return (code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND') && !hasRun;

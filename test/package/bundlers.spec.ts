@@ -67,13 +67,16 @@ if (hasServer('mongodb')) {
     let server: MongodbServer;
     beforeAll(async () => {
       server = await MongodbServer.start();
-      await own.createProject(12, [pinned(client), ...BUNDLERS]);
+      await own.createProject(12, [pinned(client), ...BUNDLERS, 'vite6@npm:vite@6.4.6', 'vite8@npm:vite@8.4.6']);
     });
     afterAll(() => server.stop());
 
     test.each([
       { bundler: 'esbuild', format: 'esm' },
       { bundler: 'webpack', format: 'cjs' },
+      // Vite replaces a missing optional peer with a module that is empty in version 6, and throws in version 8.
+      { bundler: 'vite6', format: 'esm' },
+      { bundler: 'vite8', format: 'esm' },
     ])('$bundler, $format: locks on the server', async (target) => {
       const body = `runApplication({ ...api, store: mongodbStore({ url: '${server.url}' }) });`;
       const { output } = await bundleAndRun(target, { mongodb: 'mongodbStore' }, body, own.path('nest-12'));

@@ -9,13 +9,19 @@ import type { MongodbSettings } from './mongodb-options.js';
 
 type Driver = typeof import('mongodb');
 
-const mongoose = optionalPackage('mongoose', 'mongo', async (rethrow) => {
-  try {
-    return await import('mongoose');
-  } catch (error) {
-    return rethrow(error);
-  }
-});
+const mongoose = optionalPackage(
+  'mongoose',
+  'mongo',
+  async (rethrow) => {
+    try {
+      return await import('mongoose');
+    } catch (error) {
+      return rethrow(error);
+    }
+  },
+  // Without this, the empty stub that Vite 6 bundles for a missing package would count as a broken installation.
+  { version: '7', exports: 'mongo' },
+);
 
 const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
   try {

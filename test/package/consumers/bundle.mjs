@@ -20,6 +20,20 @@ const nestsOwn = [
 // CommonJS packages in an ESM file still require Node's own modules.
 const banner = "import * as nodeModule from 'node:module'; const require = nodeModule.createRequire(import.meta.url);";
 
+async function vite(name, output) {
+  process.env.NODE_ENV = 'production';
+  const { build } = await import(name);
+  await build({
+    logLevel: 'error',
+    ssr: { noExternal: true },
+    build: {
+      ssr: entry,
+      outDir: dirname(outfile),
+      rollupOptions: { external: nestsOwn, output: { format, entryFileNames: basename(outfile), ...output } },
+    },
+  });
+}
+
 const bundlers = {
   async esbuild() {
     const { build } = require('esbuild');
@@ -34,6 +48,8 @@ const bundlers = {
       banner: { js: format === 'esm' ? banner : '' },
     });
   },
+  vite6: () => vite('vite6', { inlineDynamicImports: true }),
+  vite8: () => vite('vite8', { codeSplitting: false }),
   async webpack() {
     const webpack = require('webpack');
     const esm = format === 'esm';
