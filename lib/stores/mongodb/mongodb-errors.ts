@@ -3,15 +3,39 @@ import type { MongodbSettings } from './mongodb-options.js';
 
 // The codes are listed at https://www.mongodb.com/docs/manual/reference/error-codes/
 const AUTHENTICATION_FAILED = 18;
-/** `Unauthorized`, and the code with which the shared tiers of Atlas refuse a login or a command. */
-const UNAUTHORIZED = [13, 8_000];
-/** An unknown command, operator, variable or stage, and the codes of compatible servers for a missing feature. */
-const UNSUPPORTED = [59, 115, 168, 238, 303, 17_276, 40_324];
-/**
- * An invalid value or name, a collection that is a view, capped or a time series, a validator or an index that is in
- * the way, a Stable API that lacks a command, a disabled login mechanism, and a database that differs only in case.
- */
-const MISCONFIGURED = [2, 9, 14, 67, 72, 73, 86, 121, 166, 322, 323, 334, 11_000, 13_297];
+const UNAUTHORIZED = Object.values({
+  Unauthorized: 13,
+  // The shared tiers of Atlas refuse a login or a command with it.
+  AtlasError: 8_000,
+});
+/** The server lacks a feature. */
+const UNSUPPORTED = Object.values({
+  CommandNotFound: 59,
+  CommandNotSupported: 115,
+  InvalidPipelineOperator: 168,
+  NotImplemented: 238,
+  // The meaning in Amazon DocumentDB.
+  FeatureNotSupported: 303,
+  UndefinedVariable: 17_276,
+  UnrecognizedPipelineStage: 40_324,
+});
+/** The options, the database or the collection do not suit the store. */
+const MISCONFIGURED = Object.values({
+  BadValue: 2,
+  FailedToParse: 9,
+  TypeMismatch: 14,
+  CannotCreateIndex: 67,
+  InvalidOptions: 72,
+  InvalidNamespace: 73,
+  IndexKeySpecsConflict: 86,
+  DocumentValidationFailure: 121,
+  CommandNotSupportedOnView: 166,
+  APIVersionError: 322,
+  APIStrictError: 323,
+  MechanismUnavailable: 334,
+  DuplicateKey: 11_000,
+  DatabaseDifferCase: 13_297,
+});
 /** Errors that occur before the driver has a connection. With `retryWrites` off, the command was then never sent. */
 const UNSENT = ['MongoServerSelectionError', 'MongoWaitQueueTimeoutError', 'MongoPoolClearedError'];
 

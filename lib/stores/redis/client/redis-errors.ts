@@ -51,6 +51,11 @@ export function isReadOnly(error: unknown): boolean {
   return /\b(READONLY|MASTERDOWN)\b/.test(messageOf(error));
 }
 
+/** Whether the client or the server has refused a command because the connection is in subscriber mode. */
+export function isSubscribed(error: unknown): boolean {
+  return /subscribe/i.test(messageOf(error));
+}
+
 export function isWrongType(error: unknown): boolean {
   return /\bWRONGTYPE\b/.test(messageOf(error));
 }

@@ -8,7 +8,7 @@ import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';
 import type { RedisDriver } from './redis-driver.js';
-import { isPermanent, sanitized } from './redis-errors.js';
+import { isPermanent, isSubscribed, sanitized } from './redis-errors.js';
 import { flagOf, script } from './redis-script.js';
 
 /** The lifetime of the keys that start-up checks write. */
@@ -106,7 +106,7 @@ export async function requireSameDatabase(
     throw new LockStoreError(
       `redis at ${address}: the database of the client could not be checked: ${cause?.message}. ` +
         'Pass a client that is not subscribed, blocked or in a MULTI, such as client.duplicate(), or pass a url.',
-      { cause, retryable: !isPermanent(error) && !/subscribe/i.test(String(cause)) },
+      { cause, retryable: !isPermanent(error) && !isSubscribed(error) },
     );
   }
   if (!(await renewProbe()))
