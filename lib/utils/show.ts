@@ -12,9 +12,16 @@ export function show(value: unknown): string {
   if (typeof value === 'function') return 'a function';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'object' && value !== null) {
-    return Array.isArray(value) ? 'an array' : `an object (${Object.prototype.toString.call(value).slice(8, -1)})`;
+    return Array.isArray(value) ? 'an array' : `an object (${typeNameOf(value)})`;
   }
   return String(value);
+}
+
+/** Returns the name of a built-in type, or else that of the object's class. */
+function typeNameOf(value: object): string {
+  const tag = Object.prototype.toString.call(value).slice(8, -1);
+  const { constructor } = (Reflect.getPrototypeOf(value) ?? {}) as { constructor?: { name: unknown } };
+  return (tag === 'Object' && typeof constructor?.name === 'string' && constructor.name) || tag;
 }
 
 function truncated(text: string): string {

@@ -22,7 +22,7 @@ describe('etcdStore()', () => {
     [{}, 'neither client nor hosts'],
     [{ hosts, client: {} }, 'both client and hosts'],
     [{ hosts, host: 'x' }, 'there is no option "host"'],
-    [{ client: {} }, 'client is an object (Object), but must be an `Etcd3`'],
+    [{ client: {} }, 'client is an object (Object), but must be an `Etcd3` of etcd3 1.1. Otherwise, pass hosts'],
     [{ client: client.namespace('app/') }, 'a namespace of a client'],
     [{ client, auth: { username: 'a', password: 'hunter2' } }, 'auth is for hosts'],
     [{ hosts: [] }, 'hosts is empty'],

@@ -65,6 +65,13 @@ describe('the options of redisStore', () => {
     expect(refusal(options).message).toMatch(message);
   });
 
+  it('name the class of an unknown client, the supported ones, and url', () => {
+    class GlideClient {}
+    expect(refusal({ client: new GlideClient() }).message).toMatch(
+      /client is an object \(GlideClient\), but must be .*ioredis.*iovalkey.*redis 5.* pass url\.$/,
+    );
+  });
+
   it('refuse a client that is passed where the options are expected', () => {
     for (const client of [new Redis({ lazyConnect: true }), createClient(), createCluster({ rootNodes: [{ url }] })]) {
       expect(refusal(client).message).toMatch(/options are an object \(\w+\), but must be .* or \{ client \}/);

@@ -84,7 +84,7 @@ describe('the options of redlockStore', () => {
 
   it('refuse a client of another kind, and name its index', () => {
     const others: [unknown, RegExp][] = [
-      [new pg.Pool(), /clients\[1\] is an object \(Object\), but must be a `Redis` of ioredis/],
+      [new pg.Pool(), /clients\[1\] is an object \(\w*Pool\), but must be a `Redis` of ioredis.* pass urls/],
       [new Cluster([{ host: 'localhost', port: 1 }], { lazyConnect: true }), /clients\[1\] is a Cluster/],
       [
         new Redis({ lazyConnect: true, name: 'locks', sentinels: [{ host: 'localhost', port: 26379 }] }),

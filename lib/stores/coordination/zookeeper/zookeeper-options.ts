@@ -80,7 +80,12 @@ const SHAPE = {
 const isAcl = (item: unknown): boolean => typeof (Object(item) as { toRecord?: unknown }).toRecord === 'function';
 
 const RULES = {
-  client: rules.optional(rules.must<RawClient>('what createClient() of node-zookeeper-client returns', clientProblem)),
+  client: rules.optional(
+    rules.must<RawClient>(
+      'what createClient() of node-zookeeper-client returns. Otherwise, pass connectionString',
+      clientProblem,
+    ),
+  ),
   connectionString: rules.optional(readConnectionString),
   sessionTimeout: rules.durationOr(30_000, 100),
   auth: rules.withDefault([], readAuth),

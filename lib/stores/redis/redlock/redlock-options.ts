@@ -12,7 +12,7 @@ import {
 import { show } from '../../../utils/show.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { readClientSettings, redisUrl } from '../client/redis-address.js';
-import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
+import { ACCEPTED_CLIENTS, clientProblem, orAddress, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
@@ -70,7 +70,7 @@ const SHAPE = {
 } as const;
 
 const supportedClient = rules.must<RedisClient>(
-  ACCEPTED_CLIENTS,
+  ACCEPTED_CLIENTS + orAddress('urls'),
   (client) => clientProblem(client) ?? sentinelProblem(client),
 );
 const nodeClient: Rule<RedisClient> = (value, name, callSite) => {
