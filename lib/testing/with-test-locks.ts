@@ -15,8 +15,8 @@ import { testIdempotency } from './test-idempotency.js';
  * their own, with the options of {@link testIdempotency}.
  *
  * @param instance an object created with `new`; it is modified and returned
- * @param locks the service to lock with; objects that share one exclude each other. Default: a new {@link
- * fakeLockService}
+ * @param locks the service to lock with; objects that share one exclude each other. If the object also injects a
+ * `LockService`, pass that one, or its `current()` does not see these locks. Default: a new {@link fakeLockService}
  * @throws LockOptionsError when no method of the object has `@DistributedLock`, `@Idempotent` or a job decorator
  * @example
  * ```ts

@@ -240,33 +240,13 @@ describe('an e2e test', () => {
   });
 });
 
-/** One that Nest does not create. */
-class PlainOrderService {
-  constructor(private readonly shop: Shop) {}
-
-  @DistributedLock('order:<orderId>')
-  async pay(orderId: string): Promise<void> {
-    await this.shop.charge(orderId);
-  }
-}
-
 describe('without Nest', () => {
-  const repository = new Shop();
-  const OrderService = PlainOrderService;
-  class ShippingService {
-    constructor(private readonly locks: LockService) {}
-
-    ship(orderId: string): Promise<void> {
-      return this.locks.withLock(`order:${orderId}`, async () => undefined);
-    }
-  }
+  const shop = new Shop();
 
   it('pays', async () => {
-    const orders = withTestLocks(new OrderService(repository)); // its methods have @DistributedLock
+    const lockService = fakeLockService();
+    const orders = withTestLocks(new OrderService(shop, lockService), lockService);
     await orders.pay('7');
-
-    const shipping = new ShippingService(fakeLockService()); // it takes a LockService
-    await shipping.ship('7');
   });
 });
 
