@@ -165,6 +165,16 @@ describe('an operation', () => {
     expect(() => handlerWith(use)).toThrow(message);
   });
 
+  it.each(['', ':', ',', '","'])(
+    'shares no record with one whose name ends where its key begins: %p',
+    async (between) => {
+      const First = handlerWith([(id: string) => `out${between}${id}`, { name: 'pay' }], 'first');
+      const Second = handlerWith([(id: string) => id, { name: `pay${between}out` }], 'second');
+      const app = await start({ providers: [First, Second] });
+      expect([await app.get(First).handle('7'), await app.get(Second).handle('7')]).toEqual(['first', 'second']);
+    },
+  );
+
   it('refuses a list of keys, of which the first could be that of another call', async () => {
     const Handler = handlerWith([(id: string) => ['tenant', id] as never, { name: 'pay' }]);
     const app = await start({ providers: [Handler] });

@@ -191,6 +191,15 @@ describe('IdempotencyService', () => {
     expect(await Promise.all([first, other.run('k', () => 'again')])).toEqual(['first', 'first']);
   });
 
+  it('keeps the key although one renewal gets no reply', async () => {
+    const records = memoryRecords();
+    jest.spyOn(records, 'extend').mockReturnValueOnce(new Promise(() => undefined));
+    const [one, other] = [await service({ records, lockTtl: '30s' }), await service({ records })];
+    const first = one.run('k', () => elapse(50_000, 'first'));
+    await elapse(35_000);
+    expect(await Promise.all([first, other.run('k', () => 'again')])).toEqual(['first', 'first']);
+  });
+
   it('renews the key for a whole lockTtl', async () => {
     const records = memoryRecords();
     const [one, other] = [await service({ records, lockTtl: '30s' }), await service({ records })];

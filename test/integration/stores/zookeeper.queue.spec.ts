@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { type Client } from 'node-zookeeper-client';
 import type { LockStore } from '../../../lib/core/contract/index.js';
@@ -146,6 +147,22 @@ describe('the queue', () => {
     await lost;
     expect(hold.checkHeld()).toBe(false);
     expect(await hold.release()).toBe(false);
+  });
+
+  test('notifies a holder of a forced release although an outage has kept it from watching its entry', async () => {
+    const [root, key] = [newRoot(), newKey()];
+    const other = await open({ root });
+    const commandTimeout = 1_000;
+    // The session outlasts the outage, and so cannot end the lock.
+    const options = { connectionString: backend.url, root, commandTimeout, sessionTimeout: '1m' } as const;
+    const hold = await bound(await engine(options)).acquire(key);
+    const { signal } = hold;
+    backend.proxy.cut();
+    await sleep(commandTimeout + 500);
+    backend.proxy.heal();
+    expect(await other.forceRelease(key)).toBe(true);
+    await until(() => signal.aborted);
+    expect(signal.reason).toMatchObject({ cause: { message: expect.stringContaining('its node was deleted') } });
   });
 
   test('shows an operator who owns each entry', async () => {
