@@ -30,6 +30,8 @@ interface AcquirerListener {
   onStatus(status: QueueStatus): void;
   /** Called when an inspection of the key, rather than the acquisition itself, has updated the status. */
   onInspected?(): void;
+  /** Called when the store grants the key or reports it as taken after {@link Acquirer.stop}. */
+  onLateReply?(): void;
   /** Called once: with a valid lease that suits `nextRequest()`, or without one after {@link Acquirer.stop}. */
   onEnded(lease: Lease | undefined): void;
 }
@@ -131,8 +133,12 @@ export class Acquirer {
           this.#refreshingSince = this.context.clock.now();
           await changeTtl(lease, ttl);
         }
-        if (this.#stopped) lease.release().catch(() => undefined);
-        else granted = requireValid(lease, ttl);
+        if (this.#stopped) {
+          lease.release().catch(() => undefined);
+          this.listener.onLateReply?.();
+        } else {
+          granted = requireValid(lease, ttl);
+        }
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
         // A single failure is routine, as when the server has closed an idle connection.
@@ -244,7 +250,10 @@ export class Acquirer {
   }
 
   #report(status: QueueStatus): void {
-    if (this.#stopped) return;
+    if (this.#stopped) {
+      if (status.kind === 'contended') this.listener.onLateReply?.();
+      return;
+    }
     if (status.kind === 'unreachable' && this.#owner !== undefined) this.#owner.hasUnconfirmedRequest = true;
     this.#setStatus(status);
     this.listener.onStatus(status);

@@ -258,6 +258,9 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
         for (const waiter of [...waiters]) waiter.onBlocked?.();
       },
       onInspected: () => this.#refuseQueued(),
+      // In a long queue, each waiter may get its turn less than a round trip before its timeout. Late replies are then
+      // the only evidence that the store works.
+      onLateReply: () => void (this.#takenUntil = this.context.clock.now()),
       onEnded: (lease) => {
         if (lease === undefined) return;
         this.#dispatches.delete(dispatch);

@@ -20,6 +20,8 @@ function distant(latency = 40): LockStore {
   });
 }
 
+const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
+
 let process: TestEngine;
 afterEach(() => process.close());
 
@@ -32,9 +34,29 @@ it('reports a wait spent behind local callers as contended, even while a request
   await expect(waiting).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
 });
 
-describe('a stall of the event loop', () => {
-  const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
+it.each([
+  { permits: 'stay taken', heldFor: 60_000 },
+  { permits: 'become free', heldFor: 1_500 },
+])(
+  'reports contention to waiters that each expire before their reply, if the permits $permits',
+  async ({ heldFor }) => {
+    const [store, mode] = [distant(), { kind: 'permits', limit: 2 } as const];
+    const rival = new TestEngine(store);
+    process = new TestEngine(store);
+    const holds = [await rival.acquire('k', { mode }), await rival.acquire('k', { mode })];
+    const timer = setTimeout(() => holds.forEach((hold) => void hold.release()), heldFor);
+    const outcomes = [];
+    for (let call = 0; call < 200; call += 1) {
+      outcomes.push(process.acquire('k', { mode, wait: 1_000 }).then((hold) => void hold.release(), codeOf));
+      await elapse(10);
+    }
+    expect(new Set((await Promise.all(outcomes)).filter(Boolean))).toEqual(new Set(['LOCK_CONTENDED']));
+    clearTimeout(timer);
+    await rival.close();
+  },
+);
 
+describe('a stall of the event loop', () => {
   it(
     'that the refusal of many waiters causes is not reported as an outage',
     inRealTime(async () => {
