@@ -232,6 +232,23 @@ describe('without a server', () => {
         until(async () => detailOf(await failureOf(call(200))).includes('ECONNREFUSED')),
       ));
   });
+
+  const failureToStart = async (store: Store) => {
+    cleanUps.push(() => store.close());
+    return (await failureOf(startAndCall(store, new ErrorLog(), { startupTimeout: 0 }))).message;
+  };
+
+  it('Redlock says that it lacks a quorum', async () => {
+    const store = redlockStore({ urls: DOWN_HOSTS.map((each) => `redis://${each}`), ...endless });
+    expect(await failureToStart(store)).toContain('no quorum: 2 of 3 nodes are down');
+  });
+
+  it('a Cluster of ioredis names an unknown host', async () => {
+    const dnsLookup = (name: string, done: (error: Error, address: string) => void) =>
+      done(new Error(`getaddrinfo ENOTFOUND ${name}`), '');
+    const client = new Cluster([{ host: 'unknown.test' }], { dnsLookup, ...lazy });
+    expect(await failureToStart(redisStore({ client }))).toContain('ENOTFOUND unknown.test');
+  });
 });
 
 if (hasServer('redis')) {

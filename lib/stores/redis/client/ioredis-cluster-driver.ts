@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { attempt } from '../../../utils/attempt.js';
 import {
@@ -30,6 +31,8 @@ interface Credentials {
   readonly password?: string | null;
 }
 
+type DnsLookup = (hostname: string, callback: (error?: Error | null, ...result: unknown[]) => void) => void;
+
 /** Drives a duplicate of the user's ioredis `Cluster`. ioredis follows slot migrations by itself. */
 export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
   readonly clustered = true;
@@ -42,7 +45,15 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   constructor(template: IoredisCluster) {
     const currentOptions = () => (template.options as { redisOptions?: Credentials }).redisOptions;
     const redisOptions = { ...currentOptions() };
+    const { dnsLookup } = template.options as { dnsLookup: DnsLookup };
+    // ioredis retries an unknown host without emitting its error.
+    const reportingLookup: DnsLookup = (hostname, callback) =>
+      dnsLookup(hostname, (error, ...result) => {
+        if (error) own.emit('error', error);
+        callback(error, ...result);
+      });
     const own = template.duplicate([], {
+      dnsLookup: reportingLookup,
       lazyConnect: true,
       enableOfflineQueue: false,
       clusterRetryStrategy: reconnectDelay,
@@ -50,7 +61,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       maxRedirections: 6,
       // A node must not connect before the listener below has prepared it.
       redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS, lazyConnect: true },
-    }) as IoredisCluster;
+    }) as IoredisCluster & Pick<EventEmitter, 'emit'>;
     super(own);
     this.client.on('+node', (added) => {
       const node = added as IoredisClient;

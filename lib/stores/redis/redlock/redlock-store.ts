@@ -12,7 +12,7 @@ import {
   type TransferRequest,
 } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { LockStoreError } from '../../../core/errors/index.js';
+import { detailOf, LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep } from '../../../utils/clock.js';
@@ -227,8 +227,12 @@ class RedlockResources implements ClientResources {
     const started = this.nodes.map((node) =>
       node.start(this.settings.connectTimeout, (cause, { tentative = false } = {}) => {
         if (!tentative) down.add(node);
-        const hasMajorityLeft = down.size < this.nodes.length / 2;
-        onRetry(cause, { tentative: tentative || hasMajorityLeft });
+        const { length } = this.nodes;
+        if (tentative || down.size < length / 2) onRetry(cause, { tentative: true });
+        else
+          onRetry(
+            new LockStoreError(`no quorum: ${down.size} of ${length} nodes are down; ${detailOf(cause)}`, { cause }),
+          );
       }),
     );
     const quorum = await broadcast(this.nodes, {
