@@ -21,12 +21,17 @@ export function optionError(callSite: string, problem: string, cause?: unknown):
   return new LockOptionsError(`${callSite}: ${problem}.`, cause);
 }
 
-/** Creates a rule from a function that describes an invalid value, and returns `undefined` for a valid one. */
-export function must<T>(allowed: string, problemOf: (value: unknown) => string | undefined): Rule<T> {
+/**
+ * Creates a rule from a function that describes an invalid value, and returns `undefined` for a valid one.
+ *
+ * @param advice a further sentence for the error, without its period
+ */
+export function must<T>(allowed: string, problemOf: (value: unknown) => string | undefined, advice?: string): Rule<T> {
+  const expected = advice === undefined ? allowed : `${allowed}. ${advice}`;
   return (value, name, callSite) => {
     const problem = problemOf(value);
     if (problem === undefined) return value as T;
-    throw optionError(callSite, `${name} is ${problem}, but must be ${allowed}`);
+    throw optionError(callSite, `${name} is ${problem}, but must be ${expected}`);
   };
 }
 

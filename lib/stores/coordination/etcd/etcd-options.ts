@@ -77,7 +77,7 @@ const secretString = rules.must<string>('a non-empty string', (value) => {
 const buffer = rules.secret<Buffer>('a Buffer', (value) => Buffer.isBuffer(value));
 
 const RULES = {
-  client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.1. Otherwise, pass hosts', clientProblem)),
+  client: rules.optional(rules.must<EtcdClient>('an `Etcd3` of etcd3 1.1', clientProblem, 'Otherwise, pass hosts')),
   hosts: rules.optional(readHosts),
   auth: rules.optional(nested('an object { username, password }', { username: secretString, password: secretString })),
   credentials: rules.optional(

@@ -82,8 +82,9 @@ const isAcl = (item: unknown): boolean => typeof (Object(item) as { toRecord?: u
 const RULES = {
   client: rules.optional(
     rules.must<RawClient>(
-      'what createClient() of node-zookeeper-client returns. Otherwise, pass connectionString',
+      'what createClient() of node-zookeeper-client returns',
       clientProblem,
+      'Otherwise, pass connectionString',
     ),
   ),
   connectionString: rules.optional(readConnectionString),

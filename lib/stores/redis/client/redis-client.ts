@@ -75,9 +75,6 @@ export const ACCEPTED_GROUPS =
   `${ACCEPTED_CLIENTS}; or, for several nodes, a \`Cluster\` of ioredis 5 or 6 or of iovalkey, or what \`createSentinel()\` of redis 6 or later or ` +
   '`createCluster()` of redis 6.2 or later returns';
 
-/** Returns the way out for users of another library, such as Valkey GLIDE. */
-export const orAddress = (option: string): string => `. If you use another library, install ioredis and pass ${option}`;
-
 /** Returns the cluster hash slot of a key. */
 export const slotOf: (key: string) => number = keySlot;
 

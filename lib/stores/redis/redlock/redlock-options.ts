@@ -12,7 +12,7 @@ import {
 import { show } from '../../../utils/show.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { readClientSettings, redisUrl } from '../client/redis-address.js';
-import { ACCEPTED_CLIENTS, clientProblem, orAddress, type RedisClient } from '../client/redis-client.js';
+import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
@@ -70,8 +70,9 @@ const SHAPE = {
 } as const;
 
 const supportedClient = rules.must<RedisClient>(
-  ACCEPTED_CLIENTS + orAddress('urls'),
+  ACCEPTED_CLIENTS,
   (client) => clientProblem(client) ?? sentinelProblem(client),
+  'If you use another library, install ioredis and pass urls',
 );
 const nodeClient: Rule<RedisClient> = (value, name, callSite) => {
   if (value === undefined) throw optionError(callSite, describeUndefinedOption(name));

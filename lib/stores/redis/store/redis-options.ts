@@ -17,7 +17,6 @@ import {
   groupProblem,
   isIoredisCluster,
   isNodeRedisCluster,
-  orAddress,
   type RedisClient,
   type RedisGroup,
 } from '../client/redis-client.js';
@@ -90,7 +89,13 @@ const replicas = nested('{ count, timeout } or false', {
   timeout: rules.durationOr(100, 1),
 });
 const RULES = {
-  client: rules.optional(rules.must<RedisClient | RedisGroup>(ACCEPTED_GROUPS + orAddress('url'), groupProblem)),
+  client: rules.optional(
+    rules.must<RedisClient | RedisGroup>(
+      ACCEPTED_GROUPS,
+      groupProblem,
+      'If you use another library, install ioredis and pass url',
+    ),
+  ),
   url: rules.optional(redisUrl),
   options: rules.withDefault({}, rules.object),
   prefix: rules.withDefault('lock', rules.text('a non-empty string without braces or spaces', /^[^{}\s\p{Cs}]+$/u)),
