@@ -15,9 +15,9 @@ function afterPendingIo(callback: () => void): Timer {
 }
 
 /**
- * Defers the verdict on a silent store, because a stall of the event loop, such as from refusing thousands of waiters,
- * delays both replies and requests. The store gets back the time by which the timeout is late, up to
- * {@link MAX_SILENCE_MS}.
+ * Runs the `callback` of a timeout once the store has had time to reply. A stall of the event loop, such as from
+ * refusing thousands of waiters, delays both replies and requests. This therefore reads pending I/O, and then waits for
+ * as long as the timeout is late, up to {@link MAX_SILENCE_MS}.
  *
  * @param deadline the time on `clock` at which the timeout was due
  * @returns `undefined` if there was no stall, and `callback` has already run

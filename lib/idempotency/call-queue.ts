@@ -254,7 +254,12 @@ export class CallQueue {
     waiter.timer = this.clock.after(Math.max(1, left()), onTimer, true);
   }
 
-  /** @param deferredAt when the verdict was last deferred. That happens once for each silence of the store. */
+  /**
+   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does that
+   * again only if the store has replied in the meantime, and a newer request is now outstanding.
+   *
+   * @param deferredAt the time at which it last allowed for a stall
+   */
   #timeOut(waiter: QueuedCall, deadline: number, deferredAt = -Infinity): void {
     const now = this.clock.now();
     const isSilent = this.#running === undefined && this.#failure === undefined;

@@ -12,7 +12,7 @@ export const DEFAULT_STARTUP_TIMEOUT = 30_000;
 const RETRY_BACKOFF = { initial: 100, max: 1_000 };
 const LOG_INTERVAL_MS = 3_000;
 
-type AnyStore = NamedStore<LockStore> | NamedStore<RecordStore>;
+type AnyNamedStore = NamedStore<LockStore> | NamedStore<RecordStore>;
 
 /** How a start-up waits for its stores. */
 export interface StartupWait {
@@ -32,7 +32,7 @@ export interface StartupWait {
  *   still be in progress, until their stores are closed.
  */
 export async function openStores(
-  stores: Iterable<AnyStore>,
+  stores: Iterable<AnyNamedStore>,
   { timeout, log }: StartupWait,
   clock: Clock,
   closed?: AbortSignal,
@@ -41,7 +41,7 @@ export async function openStores(
   const ended = new AbortController();
   const stopListening = closed && onAbort(closed, () => ended.abort(closed.reason));
 
-  const open = async (named: AnyStore): Promise<void> => {
+  const open = async (named: AnyNamedStore): Promise<void> => {
     const pause = new WakeSignal({ clock, keepAlive: true });
     onAbort(ended.signal, () => pause.fail(ended.signal.reason));
     const isFinal = (error: unknown): boolean => clock.now() >= deadline || !isRetryable(error) || ended.signal.aborted;
@@ -75,7 +75,7 @@ export async function openStores(
   }
 }
 
-function describeRetry({ name, store }: AnyStore, error: unknown, remaining: number): string {
+function describeRetry({ name, store }: AnyNamedStore, error: unknown, remaining: number): string {
   const retry = `The start-up retries for another ${Math.ceil(remaining / 1_000)} s (startupTimeout)`;
   return printable(`The store "${name}" (${store.name}) could not be opened. ${retry}: ${detailOf(error)}`);
 }

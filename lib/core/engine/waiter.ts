@@ -202,7 +202,12 @@ export class Waiter implements Queued<Waiter>, Activity {
     });
   }
 
-  /** @param deferredAt when the verdict was last deferred. That happens once for each silence of the store. */
+  /**
+   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does that
+   * again only if the store has replied in the meantime, and a newer request is now outstanding.
+   *
+   * @param deferredAt the time at which it last allowed for a stall
+   */
   #timeOut(queue: WaiterQueue, deferredAt = -Infinity): void {
     const { clock } = this.context;
     const now = clock.now();

@@ -78,8 +78,8 @@ export async function connect<T extends Document>(
   probe: (collection: Collection<T>) => Promise<void>,
 ): Promise<Connection<T>> {
   const client = await createClient(settings);
-  // Until `connectTimeout` has elapsed, only this event tells why a server cannot be reached.
   let isEveryServerDown = false;
+  // Until `connectTimeout` has elapsed, only this event tells why a server cannot be reached.
   client.on('serverHeartbeatFailed', ({ failure }) =>
     onRetry(startUpError(failure, settings), { tentative: !isEveryServerDown }),
   );

@@ -222,19 +222,26 @@ class RedlockResources implements ClientResources {
     await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));
   }
 
-  async #connect(onRetry: RetryListener): Promise<void> {
+  /** Starts each node. Failures are tentative until so many nodes are down that no majority is left. */
+  #startNodes(onRetry: RetryListener): Promise<void>[] {
+    const { nodes } = this;
     const down = new Set<RedlockNode>();
-    const started = this.nodes.map((node) =>
-      node.start(this.settings.connectTimeout, (cause, { tentative = false } = {}) => {
-        if (!tentative) down.add(node);
-        const { length } = this.nodes;
-        if (tentative || down.size < length / 2) onRetry(cause, { tentative: true });
-        else
-          onRetry(
-            new LockStoreError(`no quorum: ${down.size} of ${length} nodes are down; ${detailOf(cause)}`, { cause }),
-          );
-      }),
+    const onFailure = (node: RedlockNode, cause: unknown, tentative = false): void => {
+      if (!tentative) down.add(node);
+      if (tentative || down.size < nodes.length / 2) {
+        onRetry(cause, { tentative: true });
+      } else {
+        const problem = `no quorum: ${down.size} of ${nodes.length} nodes are down; ${detailOf(cause)}`;
+        onRetry(new LockStoreError(problem, { cause }));
+      }
+    };
+    return nodes.map((node) =>
+      node.start(this.settings.connectTimeout, (cause, options) => onFailure(node, cause, options?.tentative)),
     );
+  }
+
+  async #connect(onRetry: RetryListener): Promise<void> {
+    const started = this.#startNodes(onRetry);
     const quorum = await broadcast(this.nodes, {
       request: (_, index) => started[index] as Promise<void>,
       decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ permanent }) => permanent),
