@@ -1,5 +1,4 @@
 // An application starts although its server is late, says why it waits, and fails at once if it is misconfigured.
-import dns from 'node:dns';
 import { Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
@@ -29,6 +28,7 @@ import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../tools/servers/test-server.js';
 import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
 import { useCleanUps } from '../support/clean-ups.js';
+import { IPV4_LOOPBACK, IPV6_LOOPBACK, resolveHostsTo } from '../support/dns.js';
 import { failureOf } from '../support/failure.js';
 import { ErrorLog } from '../support/nest/application.js';
 import { REFUSED } from '../support/stores/refused.js';
@@ -142,16 +142,7 @@ function startsWithoutError(situation: string, stores: Record<string, () => Stor
 
 /** Returns `url` with a host name whose first address refuses connections. */
 function withSeveralAddresses(url: string): string {
-  const addresses = [
-    { address: '::1', family: 6 },
-    { address: '127.0.0.1', family: 4 },
-  ];
-  const resolve = (_host: string, _options: object, done: () => void) => process.nextTick(done, null, addresses);
-  const lookups = [
-    jest.spyOn(dns, 'lookup').mockImplementation(resolve as never),
-    jest.spyOn(dns.promises, 'lookup').mockResolvedValue(addresses as never),
-  ];
-  cleanUps.push(() => lookups.forEach((lookup) => lookup.mockRestore()));
+  cleanUps.push(resolveHostsTo(IPV6_LOOPBACK, IPV4_LOOPBACK));
   return url.replace('127.0.0.1', 'server.test');
 }
 

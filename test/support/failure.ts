@@ -5,3 +5,6 @@ export function failureOf(promise: Promise<unknown>): Promise<Error & { code?: s
     (error: unknown) => error as Error,
   );
 }
+
+/** Returns the `code` of an error. */
+export const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;

@@ -12,6 +12,7 @@ import { mysqlRecords } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { codeOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { block, elapse, nextTurn } from '../../support/time.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
@@ -49,8 +50,6 @@ function nextFailure(records: RecordStore): Promise<unknown> {
     };
   });
 }
-
-const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
 
 describe.each([
   ['PostgreSQL', postgres, postgresRecords],

@@ -1,4 +1,3 @@
-import dns from 'node:dns';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,6 +20,7 @@ import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
+import { IPV4_LOOPBACK, IPV6_LOOPBACK, resolveHostsTo } from '../../support/dns.js';
 import { failureOf } from '../../support/failure.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
@@ -210,17 +210,8 @@ it.each([
   ['postgres', postgresStore],
   ['mysql', mysqlStore],
 ])('reports why each address of a %s host has failed', async (scheme, create) => {
-  const addresses = [
-    { address: '127.0.0.1', family: 4 },
-    { address: '::1', family: 6 },
-  ];
   const store = create({ connection: `${scheme}://app@database.test:${await freePort()}/app` });
-  const resolve = (_host: string, _options: object, done: () => void) => process.nextTick(done, null, addresses);
-  const lookup = jest.spyOn(dns, 'lookup').mockImplementation(resolve as never);
-  cleanUps.push(
-    () => lookup.mockRestore(),
-    () => store.close(),
-  );
+  cleanUps.push(resolveHostsTo(IPV4_LOOPBACK, IPV6_LOOPBACK), () => store.close());
   await expect(store.open()).rejects.toThrow(/ECONNREFUSED 127.0.0.1.*; .*::1/);
 });
 

@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { codeOf } from '../../support/failure.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { block, elapse, nextTurn } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
@@ -19,8 +20,6 @@ function distant(latency = 40): LockStore {
     },
   });
 }
-
-const codeOf = (error: unknown): unknown => (error as { code?: unknown }).code;
 
 let process: TestEngine;
 afterEach(() => process.close());
