@@ -1,4 +1,4 @@
-// Runs the gRPC examples of docs/guides/nest.md with @grpc/grpc-js.
+// Runs the gRPC examples of docs/guides/transports.md with @grpc/grpc-js.
 import { Metadata, status, type ServiceError } from '@grpc/grpc-js';
 import { expect, it } from '@jest/globals';
 import { Controller, UseFilters, type Type } from '@nestjs/common';
@@ -30,7 +30,9 @@ const cleanUps = useCleanUps();
 
 /** Runs the examples as one file, and returns its classes. */
 async function classesOfGuide() {
-  const blocks = examples('ts').filter(({ file, code }) => file.endsWith('/nest.md') && code.includes('@grpc/grpc-js'));
+  const blocks = examples('ts').filter(
+    ({ file, code }) => file.endsWith('/transports.md') && code.includes('@grpc/grpc-js'),
+  );
   const code = blocks.map((block) => block.code).join('\n');
   const run = runnable({ ...blocks[0]!, code }, await importAll(importedNames(code)));
   return (run as () => Promise<Record<'GrpcFilter' | 'OrdersController' | 'FilesService' | 'FilesController', Type>>)();

@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { getQueueToken } from '@nestjs/bullmq';
 import * as common from '@nestjs/common';
 import type { ExecutionContext, INestApplication, Type } from '@nestjs/common';
+import { APP_GUARD } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import type { Queue } from 'bullmq';
 import { DistributedLock, lockKey, LockService } from 'nestjs-distributed-lock';
@@ -101,6 +102,31 @@ it('idempotency.md: no other spelling of an ID gets a second refund', async () =
   for (const id of ['+9', '9%20', '9.0', '0x9']) await post(app, `/orders/${id}/refund`).expect(400);
 });
 
+it("idempotency.md: a client's key is replayed for its own user and body only", async () => {
+  const { AppModule } = await load('idempotency');
+  const { OrdersController } = await load('idempotency', 'Idempotency-Key');
+  const authentication = {
+    canActivate(context: ExecutionContext) {
+      const incoming = context.switchToHttp().getRequest();
+      incoming.user = { id: incoming.headers.user };
+      return true;
+    },
+  };
+  const providers = [{ provide: APP_GUARD, useValue: authentication }];
+  const app = await start({ module: class {}, imports: [AppModule!], controllers: [OrdersController!], providers });
+  const [head, sent] = examples('http')[0]!.code.split('\n\n') as [string, string];
+  const [target, ...fields] = head.split('\n');
+  const headers = Object.fromEntries(fields.map((field) => field.split(': ')));
+  const order = (user: string, body = sent) =>
+    post(app, target!.replace('POST ', '')).set(headers).set('user', user).send(body);
+
+  const { body } = await order('ann').expect(201);
+  await order('ann').expect(201, body).expect('Idempotent-Replayed', 'true');
+  expect((await order('bob').expect(201)).body.id).not.toBe(body.id);
+  await order('ann', '{"sku":"tea"}').expect(422, /This idempotency key was already used with a different request/);
+  await order('ann').unset('Idempotency-Key').expect(400);
+});
+
 it('idempotency.md: two instances share the records in the database of an injected DataSource', async () => {
   const [one, other] = [
     await startGuide('idempotency', '[DataSource]'),
@@ -145,6 +171,18 @@ it('migrating.md: the decorator and withLock() lock the same key', async () => {
 
 it('nest.md: the route responds', async () => {
   await post(await startGuide('nest'), '/orders/7/pay').expect(201, { paid: 7 });
+});
+
+it('nest.md: the decorated services and the injected LockService lock the same key', async () => {
+  const { OrdersService } = await load('nest', 'class OrdersService');
+  const { RefundsService } = await load('nest', 'class RefundsService');
+  const app = await start({ module: class {}, imports: [lockModule()], providers: [OrdersService!, RefundsService!] });
+  const keys: string[] = [];
+  app.get(LockService).on('acquired', ({ key }) => void keys.push(key));
+  await app.get(OrdersService!).pay(7);
+  await app.get(OrdersService!).cancel({ orderId: 7 });
+  expect(await app.get(RefundsService!).refund('p1')).toEqual({ refunded: 7 });
+  expect(keys).toEqual(['order:7', 'order:7', 'order:7']);
 });
 
 it('detach.md: the key stays locked until the worker has run', async () => {

@@ -1,4 +1,4 @@
-// The table "The gap" of docs/guides/idempotency.md: each of its cells is a process that dies.
+// "The gap" of docs/guides/idempotency.md: a process dies at each step, with @Idempotent() and onceInTransaction().
 import { afterAll, expect, it, test } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import pg from 'pg';

@@ -1,0 +1,391 @@
+// Causes each symptom of the troubleshooting page, and compares what is printed with the lines that the page quotes.
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import {
+  ConsoleLogger,
+  Controller,
+  Injectable,
+  Logger,
+  Post,
+  UseInterceptors,
+  type INestApplication,
+  type ModuleMetadata,
+} from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Redis } from 'ioredis';
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { promisify } from 'node:util';
+import { timeout } from 'rxjs';
+import request from 'supertest';
+import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
+import {
+  DistributedLock,
+  LockService,
+  OnOneInstance,
+  WithoutOverlapping,
+  type LockModuleOptions,
+  type LockOptions,
+} from '../../../lib/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { manualClock, testLocks } from '../../../lib/testing/index.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
+import { compiled } from '../../support/compiled.js';
+import { examples } from '../../support/documentation.js';
+import { failureOf } from '../../support/failure.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { keysOf, lockModule } from '../../support/nest/application.js';
+import { block, Gate, until } from '../../support/time.js';
+
+const HOLDER = 'web-1:4711';
+const KEY = 'order:7';
+const NIGHTLY = Cron('0 3 * * *', { timeZone: 'UTC' });
+
+const cleanUps = useCleanUps();
+const started = serverStarter(cleanUps);
+/** The lines of the log, of responses, of errors and of the command-line tool. */
+let printed: string[];
+
+function print(text: unknown): void {
+  printed.push(...String(text).split('\n'));
+}
+
+beforeEach(() => {
+  printed = [];
+  for (const method of ['log', 'error'] as const) jest.spyOn(console, method).mockImplementation(print);
+  Logger.overrideLogger(new ConsoleLogger({ colors: false, forceConsole: true }));
+});
+afterEach(() => {
+  Logger.overrideLogger(silent);
+  jest.restoreAllMocks();
+});
+
+const quotedBy = (page: string): string[] =>
+  examples('log', 'text')
+    .filter(({ file }) => file === page)
+    .flatMap(({ code }) => code.trim().split('\n'));
+
+/** Removes the prefix of Nest's logger, and masks what differs between runs: times, addresses, tokens and padding. */
+function normalized(line: string): string {
+  return line
+    .replace(/^\[Nest\] .*? (?=[A-Z]+ \[)/, '')
+    .replaceAll(/[\d.]+ (m?s)\b/g, 'N $1')
+    .replaceAll(/(localhost|127\.0\.0\.1):\d+/g, 'ADDRESS')
+    .replaceAll(/\d{16,}/g, 'TOKEN')
+    .replaceAll(/ +/g, ' ');
+}
+
+/** Matches the whole line, with any text in place of a `…`. */
+function patternOf(quoted: string): RegExp {
+  const parts = normalized(quoted).split(/ ?… ?/);
+  return new RegExp(`^${parts.map((part) => part.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&')).join('.+')}$`);
+}
+
+async function start(metadata: ModuleMetadata): Promise<INestApplication> {
+  const app = await NestFactory.create({ module: class AppModule {}, ...metadata }, { abortOnError: false });
+  cleanUps.push(() => app.close());
+  return app.init();
+}
+
+async function startLocks(options: Partial<LockModuleOptions> = {}, { imports = [], ...rest }: ModuleMetadata = {}) {
+  const module = lockModule({ instance: HOLDER, shutdownTimeout: 0, ...options });
+  const app = await start({ imports: [module, ...imports], ...rest });
+  return { app, locks: app.get(LockService) };
+}
+
+async function startOnRedis(options: Partial<LockModuleOptions> = {}, metadata?: ModuleMetadata) {
+  const redis = await started(RedisServer.start());
+  const client = new Redis(redis.url, { lazyConnect: true });
+  cleanUps.push(() => client.disconnect());
+  return { redis, client, ...(await startLocks({ store: redisStore({ url: redis.url }), ...options }, metadata)) };
+}
+
+/** Returns once the store has noticed the crash. */
+async function crash(redis: RedisServer, locks: LockService): Promise<void> {
+  await redis.kill();
+  await failureOf(locks.inspect(KEY));
+}
+
+/** Serves `POST /` with a method that locks {@link KEY}. */
+function route(body: () => Promise<unknown> = async () => undefined, ...decorators: ClassDecorator[]): ModuleMetadata {
+  @Controller()
+  class OrdersController {
+    @Post()
+    @DistributedLock(KEY, { wait: 0 })
+    async pay() {
+      await body();
+    }
+  }
+  for (const decorate of decorators) decorate(OrdersController);
+  return { controllers: [OrdersController] };
+}
+
+const post = async (app: INestApplication) => print((await request(app.getHttpServer()).post('/')).text);
+
+function orderService(key = 'order:<orderId>', options: Pick<LockOptions, 'wait'> = {}) {
+  @Injectable()
+  class OrderService {
+    @DistributedLock(key, options)
+    async pay(orderId: number) {
+      return orderId;
+    }
+  }
+  return OrderService;
+}
+
+/** The decorators are in the order in which they would be written. */
+function invoiceJobs(decorators: readonly MethodDecorator[]) {
+  const decorate: MethodDecorator = (...args) => void Reflect.decorate([...decorators], ...args);
+  @Injectable()
+  class InvoiceJobs {
+    @decorate
+    async exportInvoices() {}
+  }
+  return InvoiceJobs;
+}
+
+/** Starts instances with one job and one store in memory, in virtual time, ten seconds before 03:00 UTC. */
+async function startJob(decorators: readonly MethodDecorator[], instances = 1) {
+  jest.useFakeTimers({ now: new Date('2030-01-01T02:59:50Z'), doNotFake: ['nextTick', 'setImmediate'] });
+  cleanUps.push(() => jest.useRealTimers());
+  const store = testLocks();
+  const startOne = () => {
+    const metadata = { imports: [ScheduleModule.forRoot()], providers: [invoiceJobs(decorators)] };
+    return startLocks({ ...store.options, instance: HOLDER, shutdownTimeout: '1m' }, metadata);
+  };
+  const first = await startOne();
+  for (let count = 1; count < instances; count += 1) await startOne();
+  return { ...first, store };
+}
+
+const nightlyExport = () => [NIGHTLY, OnOneInstance('nightly-export')];
+const passTick = () => jest.advanceTimersByTimeAsync(15_000);
+
+/** What prints each line, by a part of that line. */
+const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
+  [
+    /"statusCode":423|was not locked within/,
+    async () => {
+      const { app, locks } = await startLocks({}, route());
+      await locks.acquire(KEY);
+      await post(app);
+    },
+  ],
+  [/is plain text/, () => orderService('orderId')],
+  [/wait is 5,/, () => orderService(undefined, { wait: 5 })],
+  [
+    /"statusCode":503|is unavailable: redis/,
+    async () => {
+      const { app, locks, redis } = await startOnRedis({}, route());
+      await crash(redis, locks);
+      await post(app);
+    },
+  ],
+  [
+    /the record store/,
+    async () => {
+      const redis = await started(RedisServer.start());
+      const app = await start({ imports: [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })] });
+      await redis.kill();
+      await failureOf(app.get(IdempotencyService).run('refund:7', { wait: 0 }, async () => undefined));
+    },
+  ],
+  [
+    /The shutdown refused/,
+    async () => {
+      const store = testLocks();
+      const { app, locks } = await startLocks(store.options);
+      const rival = store.contend(KEY);
+      await Promise.all([failureOf(locks.acquire(KEY)), rival.met().then(() => app.close())]);
+    },
+  ],
+  [
+    /OOM/,
+    async () => {
+      const { app, client } = await startOnRedis({}, route());
+      await client.config('SET', 'maxmemory', 1);
+      await post(app);
+    },
+  ],
+  [
+    /LockReentrancyError/,
+    async () => {
+      const nested = route(() => locks.withLock(KEY, { wait: '10ms' }, async () => undefined));
+      const { app, locks } = await startLocks({}, nested);
+      await post(app);
+    },
+  ],
+  [
+    /could not be opened/,
+    async () => {
+      const port = await freePort();
+      const starting = startLocks({ store: redisStore({ url: `redis://127.0.0.1:${port}` }) });
+      await until(() => printed.some((line) => line.includes('ERROR')));
+      await started(RedisServer.start({ args: ['--port', String(port)] }));
+      await starting;
+    },
+  ],
+  [/LockModule is missing/, async () => print((await failureOf(start({ providers: [orderService()] }))).message)],
+  [
+    /has no parameter/,
+    async () => {
+      class OrderService {
+        async pay(id: number) {
+          return id;
+        }
+      }
+      const { prototype } = OrderService;
+      const decorate = async () =>
+        DistributedLock('order:<orderId>')(prototype, 'pay', Object.getOwnPropertyDescriptor(prototype, 'pay')!);
+      print(await failureOf(decorate()));
+    },
+  ],
+  [
+    /WRONGPASS/,
+    async () => {
+      const { url } = await started(RedisServer.start({ args: ['--requirepass', 'secret'] }));
+      print(await failureOf(startLocks({ store: redisStore({ url: url.replace('//', '//:wrong@') }) })));
+    },
+  ],
+  [
+    /postgresStore/,
+    async () => {
+      const postgres = await started(PostgresServer.start());
+      await postgres.query('CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC');
+      const connection = Object.assign(new URL(postgres.url), { username: 'app' }).href;
+      print(await failureOf(startLocks({ store: postgresStore({ connection }) })));
+    },
+  ],
+  [/is not a provider/, async () => print(await failureOf(new (orderService())().pay(7)))],
+  [/in the time zone UTC|has claimed this tick/, () => startJob(nightlyExport(), 2).then(passTick)],
+  [/ScheduleModule is missing/, () => startLocks({}, { providers: [invoiceJobs(nightlyExport())] })],
+  [
+    /still in progress/,
+    async () => {
+      const { store } = await startJob([...nightlyExport(), WithoutOverlapping()]);
+      store.contend('nightly-export', HOLDER);
+      await passTick();
+    },
+  ],
+  [
+    /is shutting down/,
+    async () => {
+      const { app, locks } = await startJob(nightlyExport());
+      const work = new Gate();
+      const call = locks.withLock(KEY, () => work.pass());
+      await work.reached;
+      const closing = app.close();
+      await passTick();
+      work.open();
+      await Promise.all([call, closing]);
+    },
+  ],
+  [
+    /\[Scheduler\] LockUnavailableError/,
+    async () => {
+      (await startJob(nightlyExport())).store.unavailable({ retry: true });
+      await jest.advanceTimersByTimeAsync(80_000);
+    },
+  ],
+  [
+    /more than maxDelay/,
+    async () => {
+      await startJob(nightlyExport());
+      jest.setSystemTime(new Date('2030-01-01T03:02:00Z'));
+      await passTick();
+    },
+  ],
+  // The warning is only for stores that other processes can reach.
+  [/is scheduled/, () => startOnRedis({}, { providers: [invoiceJobs([NIGHTLY, DistributedLock('report')])] })],
+  [/has no @Cron/, () => startJob([OnOneInstance('nightly-export')])],
+  [/time zone of this process/, () => startJob([Cron('0 3 * * *'), OnOneInstance('nightly-export')])],
+  [
+    /\[Scheduler\] LockContendedError/,
+    async () => {
+      (await startJob([NIGHTLY, DistributedLock('report', { wait: '2s' })])).store.contend('report', HOLDER);
+      await passTick();
+    },
+  ],
+  [/lease has expired \(/, async () => (await startLocks()).locks.withLock(KEY, { ttl: '100ms' }, () => block(200))],
+  [
+    /lease has expired: redis/,
+    async () => {
+      const { locks, redis } = await startOnRedis();
+      // Long enough for a renewal to time out first.
+      const { signal } = await locks.acquire(KEY, { ttl: '6s' });
+      await Promise.all([once(signal, 'abort'), redis.kill()]);
+    },
+  ],
+  [
+    /no longer ha[sd] it/,
+    async () => {
+      const { locks, client } = await startOnRedis();
+      await locks.withLock(KEY, () => client.flushall());
+      const lock = await locks.acquire(KEY);
+      await client.flushall();
+      await failureOf(lock.extend());
+    },
+  ],
+  [
+    /longer than maxHold/,
+    async () => (await startLocks()).locks.withLock(KEY, { maxHold: '10ms' }, ({ signal }) => once(signal, 'abort')),
+  ],
+  [
+    /shut down while it was held/,
+    async () => {
+      const { app, locks } = await startLocks();
+      await locks.acquire(KEY);
+      await app.close();
+    },
+  ],
+  [/is open: redis/, () => startOnRedis()],
+  [/is open: memory/, () => startLocks()],
+  [
+    /^KEY |^order:7 /,
+    async () => {
+      const { locks, redis } = await startOnRedis();
+      await locks.acquire(KEY);
+      const command = [compiled('lib/cli/main.ts'), 'inspect', KEY, '--url', redis.url];
+      const env = { ...process.env, NODE_OPTIONS: '' };
+      print((await promisify(execFile)(process.execPath, command, { env })).stdout);
+    },
+  ],
+  [
+    /still holds/,
+    async () => {
+      const [clock, work] = [manualClock(), new Gate()];
+      const timeLimit = UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(10)) });
+      const { app } = await startLocks(
+        { clock },
+        route(() => work.pass(), timeLimit),
+      );
+      await Promise.all([post(app), work.reached]);
+      await clock.advance(40_000);
+      work.open();
+      await until(() => keysOf(app).free(KEY));
+    },
+  ],
+];
+
+const quoted = quotedBy('docs/troubleshooting.md');
+
+describe('the package prints', () => {
+  it.each([...new Set(quoted)])('%s', async (line) => {
+    const scenarios = SCENARIOS.filter(([part]) => part.test(line));
+    expect(scenarios).toHaveLength(1);
+    await scenarios[0]![1]();
+    expect(printed.map(normalized)).toContainEqual(expect.stringMatching(patternOf(line)));
+  });
+});
+
+it('every scenario belongs to a quoted line', () => {
+  expect(SCENARIOS.map(([part]) => part).filter((part) => !quoted.some((line) => part.test(line)))).toEqual([]);
+});
+
+it('the Chinese page quotes the same lines', () => {
+  expect(quotedBy('docs/zh/troubleshooting.md')).toEqual(quoted);
+});
