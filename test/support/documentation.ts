@@ -32,7 +32,7 @@ const FOLDERS = [
 /** The pages that people wrote, with their texts. */
 export function pages(): readonly { readonly file: string; readonly text: string }[] {
   const files = FOLDERS.flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
-  const written = files.filter((file) => file.endsWith('.md') && !file.includes('CHANGELOG'));
+  const written = files.filter((file) => file.endsWith('.md'));
   return written.map((file) => ({ file, text: readFileSync(file, 'utf8') }));
 }
 
