@@ -34,7 +34,8 @@ jobs:
   test:
     name: ${{ matrix.project || 'npm test' }} on Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    # All of .ci/run has taken 65 minutes on two cores, so one part of it stays well below this.
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
