@@ -27,7 +27,8 @@ jobs:
           repository=$(jq -r '.repository.url? // ""' package.json)
           expected="git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
           [ "$GITHUB_REF_NAME" = "v$version" ] || fail "The tag is $GITHUB_REF_NAME, but package.json has version $version."
-          grep -qF "## [$version]" CHANGELOG.md || fail "CHANGELOG.md has no section for $version."
+          # A release candidate such as 0.1.0-rc.1 has the section of its release.
+          grep -qF "## [${version%%-*}]" CHANGELOG.md || fail "CHANGELOG.md has no section for ${version%%-*}."
           [ "$repository" = "$expected" ] || fail "Provenance requires repository.url in package.json to be $expected."
       # The prepack script installs the dependencies and builds dist.
       - run: npm pack
@@ -50,7 +51,7 @@ jobs:
     timeout-minutes: 10
     environment: npm
     permissions:
-      # Signs the provenance statement.
+      # Identifies this workflow to npm as the trusted publisher, and signs the provenance statement.
       id-token: write
     steps:
       - uses: actions/setup-node@v5
@@ -61,10 +62,6 @@ jobs:
         with:
           name: tarball
       - name: Publish with provenance
-        run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          npm publish ./*.tgz --provenance --access public --tag "$DIST_TAG"
+        run: npm publish ./*.tgz --provenance --access public --tag "$DIST_TAG"
         env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
