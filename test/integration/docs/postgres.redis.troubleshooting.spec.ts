@@ -6,6 +6,7 @@ import {
   Injectable,
   Logger,
   Post,
+  RequestTimeoutException,
   UseInterceptors,
   type INestApplication,
   type ModuleMetadata,
@@ -16,7 +17,7 @@ import { Redis } from 'ioredis';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
-import { timeout } from 'rxjs';
+import { from, mergeMap, race, throwError } from 'rxjs';
 import request from 'supertest';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
 import {
@@ -38,7 +39,7 @@ import { compiled } from '../../support/compiled.js';
 import { examples } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { keysOf, lockModule } from '../../support/nest/application.js';
+import { lockModule } from '../../support/nest/application.js';
 import { block, Gate, until } from '../../support/time.js';
 
 const HOLDER = 'web-1:4711';
@@ -310,7 +311,15 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       await passTick();
     },
   ],
-  [/lease has expired \(/, async () => (await startLocks()).locks.withLock(KEY, { ttl: '100ms' }, () => block(200))],
+  [
+    /lease has expired \(/,
+    async () => {
+      const { locks } = await startLocks();
+      const lock = await locks.acquire(KEY, { ttl: '100ms' });
+      block(200);
+      await lock.release();
+    },
+  ],
   [
     /lease has expired: redis/,
     async () => {
@@ -332,7 +341,12 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   ],
   [
     /longer than maxHold/,
-    async () => (await startLocks()).locks.withLock(KEY, { maxHold: '10ms' }, ({ signal }) => once(signal, 'abort')),
+    async () => {
+      const clock = manualClock();
+      const { locks } = await startLocks(testLocks({ clock }).options);
+      await locks.acquire(KEY, { maxHold: '1m' });
+      await clock.advance(61_000);
+    },
   ],
   [
     /shut down while it was held/,
@@ -358,15 +372,13 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     /still holds/,
     async () => {
       const [clock, work] = [manualClock(), new Gate()];
-      const timeLimit = UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(10)) });
-      const { app } = await startLocks(
-        { clock },
-        route(() => work.pass(), timeLimit),
-      );
-      await Promise.all([post(app), work.reached]);
+      const timeout = from(work.reached).pipe(mergeMap(() => throwError(() => new RequestTimeoutException())));
+      const timeLimit = UseInterceptors({ intercept: (_context, next) => race(next.handle(), timeout) });
+      const hanging = route(() => work.pass(), timeLimit);
+      const { app } = await startLocks(testLocks({ clock }).options, hanging);
+      await post(app);
       await clock.advance(40_000);
       work.open();
-      await until(() => keysOf(app).free(KEY));
     },
   ],
 ];
