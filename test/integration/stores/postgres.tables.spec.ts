@@ -279,5 +279,6 @@ it('a password function is called for each new connection, so that the password 
   const sessions = async () => (await backend.query('SELECT FROM pg_stat_activity WHERE usename = $1', [table])).length;
   const before = await sessions();
   await Promise.all([1, 2, 3, 4].map(() => feature.use()));
-  expect(await sessions()).toBeGreaterThan(before);
+  // The first connection can serve all four calls while the others are still logging in.
+  await until(async () => (await sessions()) > before);
 });
