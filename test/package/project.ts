@@ -47,11 +47,6 @@ export function nodePackage(major: number): string {
 /** Consumers must work without the flags and module paths of this test run. */
 export const USER_ENVIRONMENT = { ...process.env, NODE_OPTIONS: undefined, NODE_PATH: undefined, NODE_ENV: undefined };
 
-/** Returns a pattern for documented output, in which an ellipsis stands for any text. */
-export function outputPattern(documented: string): RegExp {
-  return new RegExp(`^${documented.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&').replaceAll('…', '.+')}$`);
-}
-
 /** Runs a program and returns its stdout. Rejects with its whole output if it fails. */
 export function run(program: string, args: readonly string[], cwd = process.cwd()): Promise<string> {
   const options = { cwd, env: USER_ENVIRONMENT, maxBuffer: Infinity, timeout: TIMEOUT_MS };

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { blocksOf } from '../support/documentation.js';
+import { blocksOf, outputPattern } from '../support/documentation.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
-import { outputPattern, run, TIMEOUT_MS } from './project.js';
+import { run, TIMEOUT_MS } from './project.js';
 
 const README = 'sample-app/README.md';
 const readme = readFileSync(README, 'utf8');

@@ -3,13 +3,13 @@
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { stripVTControlCharacters } from 'node:util';
-import { blocksOf, type Example } from '../support/documentation.js';
+import { blocksOf, outputPattern, type Example } from '../support/documentation.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { freePort, isListening } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
-import { outputPattern, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
+import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 

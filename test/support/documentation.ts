@@ -55,6 +55,11 @@ export function blocksOf({ file, text }: { readonly file: string; readonly text:
   });
 }
 
+/** Returns a pattern for documented output, in which an ellipsis stands for any text. */
+export function outputPattern(documented: string): RegExp {
+  return new RegExp(`^${documented.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&').replaceAll('…', '.+')}$`);
+}
+
 /** The statements of a block of SQL, without comments and semicolons. */
 export function statements(sql: string): readonly string[] {
   // A semicolon within a dollar-quoted function body does not end the statement.

@@ -17,8 +17,6 @@ const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplic
 const GIVEN: Readonly<Record<string, string>> = {
   'README.md': GIVEN_IN_README,
   'README.zh-CN.md': GIVEN_IN_README,
-  'docs/troubleshooting.md': 'declare const url: string;',
-  'docs/zh/troubleshooting.md': 'declare const url: string;',
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
   'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }
@@ -79,7 +77,7 @@ const preludeNames = ts
 /** A part of an example as a file, each of its lines where it is in the page. */
 function fileOf({ file, line }: Example, fragment: Fragment): string {
   // The Chinese store pages have the same examples as the English ones.
-  const given = (GIVEN[file] ?? GIVEN[file.replace('docs/zh/', 'docs/stores/')] ?? '').replaceAll('\n', ' ');
+  const given = (GIVEN[file.replace('docs/zh/', 'docs/stores/')] ?? '').replaceAll('\n', ' ');
   const used = new Set(`${given} ${fragment.body}`.match(/\b[A-Za-z_]\w+\b/g));
   const imported = new Set(fragment.imports.match(/\b[A-Za-z_]\w+\b/g));
   const names = preludeNames.filter((name) => used.has(name) && !imported.has(name));

@@ -14,9 +14,7 @@ import {
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Redis } from 'ioredis';
-import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { promisify } from 'node:util';
 import { from, mergeMap, race, throwError } from 'rxjs';
 import request from 'supertest';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
@@ -35,8 +33,8 @@ import { freePort } from '../../../tools/servers/ports.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { serverStarter, useCleanUps } from '../../support/clean-ups.js';
-import { compiled } from '../../support/compiled.js';
-import { examples } from '../../support/documentation.js';
+import { cliOutput } from '../../support/cli.js';
+import { examples, outputPattern } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from '../../support/nest/application.js';
@@ -78,12 +76,6 @@ function normalized(line: string): string {
     .replaceAll(/(localhost|127\.0\.0\.1):\d+/g, 'ADDRESS')
     .replaceAll(/\d{16,}/g, 'TOKEN')
     .replaceAll(/ +/g, ' ');
-}
-
-/** Matches the whole line, with any text in place of a `…`. */
-function patternOf(quoted: string): RegExp {
-  const parts = normalized(quoted).split(/ ?… ?/);
-  return new RegExp(`^${parts.map((part) => part.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&')).join('.+')}$`);
 }
 
 async function start(metadata: ModuleMetadata): Promise<INestApplication> {
@@ -166,7 +158,7 @@ async function startJob(decorators: readonly MethodDecorator[], instances = 1) {
 const nightlyExport = () => [NIGHTLY, OnOneInstance('nightly-export')];
 const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 
-/** What prints each line, by a part of that line. */
+/** Pairs of a pattern that selects quoted lines, and the scenario that must print them. */
 const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   [
     /"statusCode":423|was not locked within/,
@@ -234,15 +226,16 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   [
     /has no parameter/,
     async () => {
-      class OrderService {
-        async pay(id: number) {
-          return id;
+      const define = async () => {
+        class OrderService {
+          @DistributedLock('order:<orderId>')
+          async pay(id: number) {
+            return id;
+          }
         }
-      }
-      const { prototype } = OrderService;
-      const decorate = async () =>
-        DistributedLock('order:<orderId>')(prototype, 'pay', Object.getOwnPropertyDescriptor(prototype, 'pay')!);
-      print(await failureOf(decorate()));
+        return OrderService;
+      };
+      print(await failureOf(define()));
     },
   ],
   [
@@ -363,9 +356,7 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     async () => {
       const { locks, redis } = await startOnRedis();
       await locks.acquire(KEY);
-      const command = [compiled('lib/cli/main.ts'), 'inspect', KEY, '--url', redis.url];
-      const env = { ...process.env, NODE_OPTIONS: '' };
-      print((await promisify(execFile)(process.execPath, command, { env })).stdout);
+      print(await cliOutput('inspect', KEY, '--url', redis.url));
     },
   ],
   [
@@ -390,7 +381,7 @@ describe('the package prints', () => {
     const scenarios = SCENARIOS.filter(([part]) => part.test(line));
     expect(scenarios).toHaveLength(1);
     await scenarios[0]![1]();
-    expect(printed.map(normalized)).toContainEqual(expect.stringMatching(patternOf(line)));
+    expect(printed.map(normalized)).toContainEqual(expect.stringMatching(outputPattern(normalized(line))));
   });
 });
 

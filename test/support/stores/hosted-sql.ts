@@ -1,19 +1,15 @@
-import { execFile } from 'node:child_process';
 import { chmodSync, chownSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import type { ConformanceHooks } from '../../../lib/testing/index.js';
 import { createCertificate } from '../certificate.js';
-import { compiled } from '../compiled.js';
+import { cliOutput } from '../cli.js';
 import { MysqlBackend } from './mysql-backend.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { PostgresBackend } from './postgres-backend.js';
 import { PostgresServer, serverFolder, serverUser } from '../../../tools/servers/postgres-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-
-const run = promisify(execFile);
 
 /** A server with the restrictions of a hosted one. The role `app` needs a password and TLS, and has no privileges. */
 export interface HostedServer<Backend> {
@@ -27,9 +23,8 @@ export interface HostedServer<Backend> {
 }
 
 /** Returns the output of `nestjs-distributed-lock schema`. */
-export async function printedSchema(...args: string[]): Promise<string> {
-  const env = { ...process.env, NODE_OPTIONS: '' };
-  return (await run(process.execPath, [compiled('lib/cli/main.ts'), 'schema', ...args], { env })).stdout;
+export function printedSchema(...args: string[]): Promise<string> {
+  return cliOutput('schema', ...args);
 }
 
 /**
