@@ -30,6 +30,15 @@ export class Fifo<T extends Queued<T>> {
     this.#length += 1;
   }
 
+  insertBehind(queued: T, item: T): void {
+    item.before = queued;
+    item.behind = queued.behind;
+    if (queued.behind === undefined) this.#tail = item;
+    else queued.behind.before = item;
+    queued.behind = item;
+    this.#length += 1;
+  }
+
   /** Removes the item, and returns whether it was queued. */
   remove(item: T): boolean {
     if (!this.#has(item)) return false;

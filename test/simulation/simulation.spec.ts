@@ -57,6 +57,13 @@ describe('the simulation', () => {
     });
   });
 
+  it('keeps an overloaded key at its capacity, in the fixed seeds of the overload workload', () => {
+    expect(simulate('--workload', 'overload', '--seeds', '60')).toMatchObject({
+      status: 0,
+      stdout: '60 of 60 seeds passed.\n',
+    });
+  });
+
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

@@ -8,6 +8,7 @@ import { idempotencyWorkloads } from './workloads/idempotency/index.js';
 import { leaderWorkloads } from './workloads/leaders/index.js';
 import { jobWorkloads } from './workloads/jobs/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
+import { overloadWorkloads } from './workloads/overload/index.js';
 import { findViolation, type Violation, type Workload } from './workloads/workload.js';
 
 /** Each workload has its own seeds, so adding one does not change the scenarios of another. */
@@ -17,6 +18,7 @@ export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   jobs: jobWorkloads,
   idempotency: idempotencyWorkloads,
   detach: detachWorkloads,
+  overload: overloadWorkloads,
 };
 
 /** Longer than any delayed message plus the lease that it can win. */

@@ -27,13 +27,15 @@ const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 interface AcquirerListener {
   /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
   nextRequest(): LockRequest;
+  /** Returns whether the next attempt may join the store's queue. */
+  mayQueue(): boolean;
   onStatus(status: QueueStatus): void;
   /** Called when an inspection of the key, rather than the acquisition itself, has updated the status. */
-  onInspected?(): void;
-  /** Called when the store grants the key or reports it as taken after {@link Acquirer.stop}. */
-  onLateReply?(): void;
-  /** Called once: with a valid lease that suits `nextRequest()`, or without one after {@link Acquirer.stop}. */
-  onEnded(lease: Lease | undefined): void;
+  onInspected(): void;
+  /** Called with a valid lease and its ttl. The acquisition has then ended. */
+  onGranted(lease: Lease, ttl: number): void;
+  /** Called when the acquisition has ended after {@link Acquirer.stop}. */
+  onStopped(): void;
 }
 
 /**
@@ -56,7 +58,8 @@ export class Acquirer {
   #stopped = false;
   #owner: Owner | undefined;
   #status: QueueStatus | undefined;
-  #statusAt = 0;
+  #updatedAt: number;
+  #wasBlocked = false;
   /** The start of a status refresh that has had no reply yet. */
   #refreshingSince: number | undefined;
 
@@ -67,6 +70,7 @@ export class Acquirer {
     private readonly listener: AcquirerListener,
   ) {
     this.#wakeSignal = new WakeSignal({ clock: context.clock, keepAlive: true });
+    this.#updatedAt = context.clock.now();
   }
 
   get stopped(): boolean {
@@ -78,13 +82,26 @@ export class Acquirer {
     return this.#status;
   }
 
+  /** The time of the last status, or of the start if there is none. */
+  get updatedAt(): number {
+    return this.#updatedAt;
+  }
+
+  /**
+   * Whether the store has failed, or has found no room for the request. A status with `queued: false` does not count:
+   * SQL stores also report it while they are granting free permits.
+   */
+  get wasBlocked(): boolean {
+    return this.#wasBlocked;
+  }
+
   get holder(): HolderInfo | undefined {
     return this.#status?.kind === 'contended' ? this.#status.holder : undefined;
   }
 
   /** The time at which the holder's lease expires unless it is renewed; `Infinity` if the store does not report it. */
   get holderExpiresAt(): number {
-    return this.#statusAt + (this.holder?.remaining ?? Infinity);
+    return this.#updatedAt + (this.holder?.remaining ?? Infinity);
   }
 
   /** How long a status refresh has been without a reply, in ms. */
@@ -100,7 +117,7 @@ export class Acquirer {
   /** Runs the acquisition to its end. Never rejects. */
   async run(): Promise<void> {
     this.context.pending.add();
-    let granted: Lease | undefined;
+    let granted: { readonly lease: Lease; readonly ttl: number } | undefined;
     let refusals = 0;
     let failures = 0;
 
@@ -113,13 +130,14 @@ export class Acquirer {
           continue;
         }
         const owner = (this.#owner ??= newOwner(request.ttl));
-        const result = await this.#attempt(owner, request);
+        const wait = this.listener.mayQueue();
+        const result = await this.#attempt(owner, request, wait);
         if (!result.acquired) {
           failures = 0;
           this.#report({ kind: 'contended', holder: result.holder });
           // After a single attempt there is no pause, so that callers that arrived meanwhile join the store's queue
           // immediately.
-          if (request.wait > 0) await this.#wakeSignal.sleep(pollDelay(result, refusals++));
+          if (wait) await this.#wakeSignal.sleep(pollDelay(result, refusals++));
           continue;
         }
 
@@ -127,18 +145,14 @@ export class Acquirer {
         this.#owner = undefined;
         // The waiter that the request was sent for may have left, and the next one may have another ttl.
         let { ttl } = owner;
-        while (this.#isWanted() && ttl !== this.listener.nextRequest().ttl) {
+        if (this.#isWanted() && ttl !== this.listener.nextRequest().ttl) {
           ({ ttl } = this.listener.nextRequest());
           // The key is no longer contended, so a missing reply from here on is an outage.
           this.#refreshingSince = this.context.clock.now();
           await changeTtl(lease, ttl);
         }
-        if (this.#stopped) {
-          lease.release().catch(() => undefined);
-          this.listener.onLateReply?.();
-        } else {
-          granted = requireValid(lease, ttl);
-        }
+        if (this.#stopped) lease.release().catch(() => undefined);
+        else granted = { lease: requireValid(lease, ttl), ttl };
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
         // A single failure is routine, as when the server has closed an idle connection.
@@ -153,7 +167,8 @@ export class Acquirer {
       this.context.cleaner.abandon(this.backend, this.key, this.#owner.token, this.#owner.ttl);
     }
     this.#stopped = true;
-    this.listener.onEnded(granted);
+    if (granted === undefined) this.listener.onStopped();
+    else this.listener.onGranted(granted.lease, granted.ttl);
     this.context.pending.done();
   }
 
@@ -184,7 +199,7 @@ export class Acquirer {
       // A status that has arrived meanwhile is newer.
       if (this.#stopped || this.#refreshingSince !== since) return;
       this.#setStatus(status);
-      this.listener.onInspected?.();
+      this.listener.onInspected();
     });
   }
 
@@ -192,7 +207,7 @@ export class Acquirer {
     return !this.#stopped;
   }
 
-  async #attempt(owner: Owner, { mode = EXCLUSIVE, wait }: LockRequest): Promise<AcquireResult> {
+  async #attempt(owner: Owner, { mode = EXCLUSIVE }: LockRequest, wait: boolean): Promise<AcquireResult> {
     const { store } = this.backend;
     const request: AcquireRequest = {
       key: this.key,
@@ -200,7 +215,7 @@ export class Acquirer {
       label: this.context.label,
       mode,
       ttl: owner.ttl,
-      wait: wait > 0,
+      wait,
       signal: this.#controller.signal,
       onStatus: (status) => this.#report(status),
     };
@@ -250,10 +265,8 @@ export class Acquirer {
   }
 
   #report(status: QueueStatus): void {
-    if (this.#stopped) {
-      if (status.kind === 'contended') this.listener.onLateReply?.();
-      return;
-    }
+    if (this.#stopped) return;
+    if (status.kind === 'unreachable' || status.queued !== false) this.#wasBlocked = true;
     if (status.kind === 'unreachable' && this.#owner !== undefined) this.#owner.hasUnconfirmedRequest = true;
     this.#setStatus(status);
     this.listener.onStatus(status);
@@ -261,7 +274,7 @@ export class Acquirer {
 
   #setStatus(status: QueueStatus): void {
     this.#status = status;
-    this.#statusAt = this.context.clock.now();
+    this.#updatedAt = this.context.clock.now();
     this.#refreshingSince = undefined;
   }
 }

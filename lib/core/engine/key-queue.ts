@@ -1,52 +1,55 @@
-import { Fifo } from '../../utils/fifo.js';
 import type { QueueStatus, Timer } from '../contract/index.js';
-import { MAX_SILENCE_MS } from '../deadline.js';
 import { isRetryable, LockShutdownError } from '../errors/index.js';
 import { Acquirer } from './acquirer.js';
 import type { Backend } from './backend.js';
 import type { EngineContext } from './engine-context.js';
-import { canHandOff, canJoinGroup } from './hand-off.js';
+import { canHandOff } from './hand-off.js';
 import { Hold, type HoldQueue } from './hold.js';
+import { KeyHistory } from './key-history.js';
 import type { Lease } from './lease.js';
 import { limitOf } from './lock-request.js';
+import { WaitList } from './wait-list.js';
 import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 
-/** One acquisition in the store, for a permit waiter or for a group of readers that will share the lease. */
-interface Dispatch {
+/** The number of requests of one mode that may wait in the store's queue, where each of them polls. */
+const MAX_QUEUED_REQUESTS = 8;
+/** With more, a busy semaphore wastes requests. With less, permits that become free together are taken more slowly. */
+const WINDOW_GROWTH = 3;
+/** A status this recent is not verified for a timeout. In a long queue, timeouts would otherwise flood the store. */
+const FRESH_STATUS_MS = 100;
+
+/** One acquisition in the store. */
+interface StoreRequest {
   readonly acquirer: Acquirer;
-  /** In the order of arrival. Never empty while the acquirer runs. */
-  readonly waiters: Set<Waiter>;
+  /** The leader of the group that it is matched with. It can change, but not to a waiter of another mode. */
+  waiter: Waiter;
 }
 
 /**
  * The holders and waiters of one key in one process.
  *
- * Waiters of all modes enter one FIFO, so that none passes an earlier exclusive waiter. The load on the store does not
- * grow with their number:
+ * A request to the store belongs to the queue, not to a waiter. Its grant goes to the first waiter of its mode, and it
+ * is withdrawn only when no waiter of that mode is left for it. Otherwise an overloaded key would serve nobody: each
+ * waiter reaches the head just before its timeout, and would take its request with it.
  *
- * - Consecutive exclusive waiters share one acquirer, and get the key in turn.
- * - A permit waiter is dispatched to the store only while the process has fewer leases and acquisitions than there are
- *   permits.
- * - A reader joins the pending acquisition of earlier readers. It never joins a lease that was already granted, which
- *   could starve a writer.
+ * Requests are sent in the order of arrival, and none for the waiters behind an exclusive one. A waiter therefore
+ * passes an earlier exclusive waiter only with the request of one that has given up.
  */
 export class KeyQueue implements WaiterQueue, HoldQueue {
-  readonly #queue = new Fifo<Waiter>();
-  /** The acquirer for the head of the queue. */
-  #acquirer: Acquirer | undefined;
-  /** Shared and permit waiters that have left the queue and wait in the store. */
-  readonly #dispatched = new Map<Waiter, Dispatch>();
-  /** The acquisitions of {@link #dispatched} that have not been granted yet. */
-  readonly #dispatches = new Set<Dispatch>();
-  /** The number of queued waiters with `wait: 0`. It saves scanning a long queue at each reply. */
-  #singleAttempts = 0;
+  readonly #waiters: WaitList;
+  /** In the order in which they were sent. One that was withdrawn remains until its acquirer has ended. */
+  readonly #requests: StoreRequest[] = [];
+  /** The first waiter that is exclusive or has no request. No request is sent for those behind it. */
+  #barrier: Waiter | undefined;
+  /**
+   * The number of requests that a mode may have. It shrinks when one is blocked, and grows with each that the store
+   * grants at once, like the congestion window of TCP.
+   */
+  #window = Infinity;
   /** The leases of this process. One that is retained for `minHold` has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
   #exclusiveLease: Lease | undefined;
-  /** The last time at which the key was known to be taken. */
-  #takenUntil = -Infinity;
-  /** The error with which the last acquirer has ended. It explains a wait that ends before the next one has a reply. */
-  #failure: unknown;
+  readonly #history: KeyHistory;
 
   constructor(
     private readonly context: EngineContext,
@@ -54,10 +57,13 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     private readonly key: string,
     /** Called when the key has no local holder or waiter left. */
     private readonly onIdle: () => void,
-  ) {}
+  ) {
+    this.#waiters = new WaitList(context.handOff);
+    this.#history = new KeyHistory(context.clock, key);
+  }
 
   get waiters(): number {
-    return this.#queue.length + this.#dispatched.size;
+    return this.#waiters.length;
   }
 
   get leases(): Lease[] {
@@ -65,7 +71,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   get allWaiters(): Waiter[] {
-    return [...this.#dispatched.keys(), ...this.#queue];
+    return this.#waiters.toArray();
   }
 
   get holds(): Hold[] {
@@ -79,16 +85,21 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   enqueue(waiter: Waiter): void {
     const refusal = this.#refusalOnArrival(waiter);
-    if (refusal === undefined) {
-      this.#queue.push(waiter);
-      if (waiter.isSingleAttempt) this.#singleAttempts += 1;
-      waiter.start(this);
-      // A single attempt must not wait for an earlier caller's backoff or poll interval.
-      if (waiter.isSingleAttempt) this.#acquirerOf(waiter)?.refreshStatus();
-    } else {
+    if (refusal !== undefined) {
       waiter.reject(refusal);
+      // The queue may have been created for this waiter.
+      if (this.waiters === 0) this.#advance();
+      return;
     }
-    this.#advance();
+    this.#waiters.push(waiter);
+    waiter.start(this);
+    // A single attempt must not wait for an earlier caller's backoff or poll interval.
+    if (waiter.isSingleAttempt) this.#acquirerOf(waiter)?.refreshStatus();
+    // An arrival behind the barrier changes nothing.
+    if (this.#barrier === undefined) this.#advance();
+    if (waiter.isSingleAttempt && waiter === this.#barrier && this.#isTakenLocally(waiter))
+      this.#refuseSingleAttempts();
+    if (isLimitedByStore(waiter) && this.#acquirerOf(waiter)?.isContended) this.#enforceMaxWaiters();
   }
 
   /**
@@ -102,15 +113,23 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   refreshStatus(waiter: Waiter): void {
-    const acquirer = this.#acquirerOf(waiter);
-    if (this.#exclusiveLease === undefined && acquirer?.isContended) acquirer.refreshStatus();
+    const acquirer = this.#exclusiveLease === undefined ? this.#acquirerOf(waiter) : undefined;
+    const staleBefore = this.context.clock.now() - FRESH_STATUS_MS;
+    if (acquirer?.isContended && acquirer.updatedAt <= staleBefore) acquirer.refreshStatus();
+  }
+
+  awaitsReply(waiter: Waiter): boolean {
+    return this.#requestOf(waiter)?.acquirer.wasBlocked === false;
   }
 
   diagnose(waiter: Waiter): Refusal {
-    return this.#obstacle(waiter) ?? this.#refusalWithoutReply(waiter);
+    return this.#obstacle(waiter) ?? this.#history.explain(waiter, this.#requestOf(waiter)?.acquirer.updatedAt);
   }
 
-  refuse(waiter: Waiter, refusal = this.diagnose(waiter)): void {
+  refuse(waiter: Waiter, refusal: Refusal): void {
+    // The waiters behind it may now depend on a new request, which has no status yet.
+    if (this.#obstacle(waiter)?.kind === 'contended') this.#history.noteTaken();
+    else if (refusal.kind === 'unavailable') this.#history.noteSilence(refusal.silentFor);
     this.#reject(waiter, refusal);
     this.#advance();
   }
@@ -136,9 +155,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
       this.#retain(lease, hold.minHoldEnd - now);
       return Promise.resolve(true);
     }
-    // Dispatched waiters arrived before the head of the queue. A permit may overtake them, as it overtakes waiters in
-    // other processes.
-    const next = this.#dispatched.size === 0 || lease !== this.#exclusiveLease ? this.#queue.head : undefined;
+    // A permit may overtake the waiters that have a request, as it overtakes those in other processes.
+    const next = lease === this.#exclusiveLease ? this.#waiters.head : this.#barrier;
     if (isValid && next !== undefined && canHandOff(hold, next.request, this.context.handOff, now)) {
       this.#grant(next, lease, hold.handOffs + 1);
       return Promise.resolve(true);
@@ -147,8 +165,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   onLeaseEnded(lease: Lease): void {
-    const hasBlockedWaiters = this.#exclusiveLease === lease ? this.waiters > 0 : this.#waitsForPermit;
-    if (hasBlockedWaiters) this.#takenUntil = this.context.clock.now();
+    const hasBlockedWaiters = this.#exclusiveLease === lease ? this.waiters > 0 : this.#barrier !== undefined;
+    if (hasBlockedWaiters) this.#history.noteTaken();
     this.#leases.get(lease)?.cancel();
     this.#leases.delete(lease);
     if (this.#exclusiveLease === lease) this.#exclusiveLease = undefined;
@@ -179,115 +197,122 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     }
   }
 
-  /** Starts and stops acquirers to match the queue. Called after every change. */
+  /**
+   * Matches the requests of each mode with its waiters, both in order. Sends the requests that are missing up to the
+   * barrier, and withdraws those that are left over. Called after every change.
+   */
   #advance(): void {
-    if (this.#queue.head?.isExclusive !== true) this.#stop(this.#acquirer);
-    while (this.#queue.head !== undefined && this.#canDispatch(this.#queue.head)) this.#dispatch(this.#queue.head);
-    // The contract allows one exclusive acquisition per key at a time, so a stopped acquirer must end first.
-    if (this.#acquirer !== undefined || this.#exclusiveLease !== undefined) return;
-    if (this.#queue.head?.isExclusive) this.#acquireForHead();
-    else if (this.waiters === 0 && this.#leases.size === 0) this.onIdle();
-  }
-
-  /** Whether the head of the queue waits locally, because this process already holds or has requested all permits. */
-  get #waitsForPermit(): boolean {
-    const { head } = this.#queue;
-    return head?.isExclusive === false && !this.#canDispatch(head);
-  }
-
-  #canDispatch({ isExclusive, isSingleAttempt, request }: Waiter): boolean {
-    return !isExclusive && (isSingleAttempt || this.#leases.size + this.#dispatches.size < limitOf(request));
-  }
-
-  #acquireForHead(): void {
-    const head = (): Waiter => this.#queue.head as Waiter;
-    const acquirer = new Acquirer(this.context, this.backend, this.key, {
-      nextRequest: () => head().request,
-      onStatus: (status) => {
-        this.#refuseQueued(isPermanent(status));
-        this.#queue.head?.onBlocked?.();
-      },
-      onInspected: () => this.#refuseQueued(),
-      onEnded: (lease) => {
-        this.#acquirer = undefined;
-        if (lease === undefined) {
-          this.#advance();
-        } else {
-          this.#noteContention(acquirer);
-          this.#grant(head(), lease);
-        }
-      },
-    });
-    this.#acquirer = acquirer;
-    // The previous holder's release may have led here, but the requests belong to the trace of the waiter.
-    head().caller.run(() => void acquirer.run());
-  }
-
-  #dispatch(waiter: Waiter): void {
-    const group = this.#groupFor(waiter);
-    const dispatch = group ?? this.#createDispatch();
-    this.#remove(waiter);
-    dispatch.waiters.add(waiter);
-    this.#dispatched.set(waiter, dispatch);
-    if (group === undefined) waiter.caller.run(() => void dispatch.acquirer.run());
-    else if (group.acquirer.isContended && hasMaxWaiters(waiter)) this.#enforceMaxWaiters();
-  }
-
-  #groupFor({ request, isSingleAttempt }: Waiter): Dispatch | undefined {
-    for (const dispatch of this.#dispatches) {
-      const { acquirer, waiters } = dispatch;
-      // A single attempt can join only a request whose reply is still pending.
-      if (isSingleAttempt && acquirer.status !== undefined) continue;
-      if (canJoinGroup(firstOf(waiters).request, waiters.size, request, this.context.handOff)) return dispatch;
+    this.#barrier = undefined;
+    if (this.waiters === 0 && this.#requests.length === 0) {
+      if (this.#leases.size === 0) this.onIdle();
+      return;
     }
-    return undefined;
+    const unmatched = this.#requests.filter(({ acquirer }) => !acquirer.stopped);
+    const added: StoreRequest[] = [];
+    for (let waiter = this.#waiters.head; waiter && (!this.#barrier || unmatched.length > 0); waiter = waiter.behind) {
+      const request = takeFirstOfMode(unmatched, waiter);
+      if (request !== undefined) request.waiter = waiter;
+      else if (this.#barrier === undefined && this.#mayRequest(waiter)) added.push(this.#addRequest(waiter));
+      else this.#barrier ??= waiter;
+      if (waiter.isExclusive) this.#barrier ??= waiter;
+    }
+    for (const { acquirer } of unmatched) this.#withdraw(acquirer);
+    // The previous holder's release may have led here, but a request belongs to the trace of its first waiter.
+    for (const { acquirer, waiter } of added) waiter.caller.run(() => void acquirer.run());
   }
 
-  #createDispatch(): Dispatch {
-    const waiters = new Set<Waiter>();
+  /** Whether the store could grant one more request of the waiter's mode. */
+  #mayRequest(waiter: Waiter): boolean {
+    // Withdrawn requests count: the contract allows only one exclusive acquisition of a key at a time.
+    const requests = this.#requestsOfMode(waiter).length;
+    if (waiter.isExclusive) return requests === 0 && this.#exclusiveLease === undefined;
+    if (waiter.isSingleAttempt ? this.#exclusiveLease !== undefined : requests >= this.#window) return false;
+    const limit = limitOf(waiter.request);
+    return limit === Infinity || requests + this.leases.filter(({ mode }) => mode.limit === limit).length < limit;
+  }
+
+  /** Whether a request may join the store's queue. The others try once, so that all free permits are taken at once. */
+  #mayQueue(request: StoreRequest): boolean {
+    const { waiter } = request;
+    if (waiter.isSingleAttempt) return false;
+    return waiter.isExclusive || this.#requestsOfMode(waiter).indexOf(request) < MAX_QUEUED_REQUESTS;
+  }
+
+  #addRequest(waiter: Waiter): StoreRequest {
     const acquirer = new Acquirer(this.context, this.backend, this.key, {
-      nextRequest: () => firstOf(waiters).request,
-      onStatus: (status) => {
-        if (firstOf(waiters).isSingleAttempt || isPermanent(status)) {
-          for (const waiter of [...waiters]) this.refuse(waiter);
-        } else if (status.kind === 'contended' && [...waiters].some(hasMaxWaiters)) {
-          this.#enforceMaxWaiters();
-          this.#advance();
-        }
-        this.#refuseQueued();
-        for (const waiter of [...waiters]) waiter.onBlocked?.();
-      },
-      onInspected: () => this.#refuseQueued(),
-      // In a long queue, each waiter may get its turn less than a round trip before its timeout. Late replies are then
-      // the only evidence that the store works.
-      onLateReply: () => void (this.#takenUntil = this.context.clock.now()),
-      onEnded: (lease) => {
-        if (lease === undefined) return;
-        this.#dispatches.delete(dispatch);
-        this.#noteContention(acquirer);
-        let handOffs = 0;
-        for (const waiter of waiters) this.#grant(waiter, lease, handOffs++);
+      nextRequest: () => request.waiter.request,
+      mayQueue: () => this.#mayQueue(request),
+      onStatus: (status) => this.#onStatus(request, status),
+      onInspected: () => this.#refuseSingleAttempts(),
+      onGranted: (lease, ttl) => this.#onGranted(request, lease, ttl),
+      onStopped: () => {
+        this.#removeRequest(request);
+        this.#advance();
+        this.#refuseSingleAttempts();
       },
     });
-    const dispatch = { acquirer, waiters };
-    this.#dispatches.add(dispatch);
-    return dispatch;
+    const request: StoreRequest = { acquirer, waiter };
+    this.#requests.push(request);
+    return request;
   }
 
-  #grant(waiter: Waiter, lease: Lease, handOffs = 0): void {
-    const { caller, request } = waiter;
-    this.#remove(waiter);
+  #removeRequest(request: StoreRequest): void {
+    this.#requests.splice(this.#requests.indexOf(request), 1);
+  }
+
+  #onStatus(request: StoreRequest, status: QueueStatus): void {
+    const { acquirer } = request;
+    if (acquirer.wasBlocked) this.#window = MAX_QUEUED_REQUESTS;
+    // Retrying cannot help, as with a wrong password.
+    if (status.kind === 'unreachable' && !isRetryable(status.cause)) {
+      const refusal = { kind: 'unavailable', cause: status.cause, silentFor: 0 } as const;
+      for (const waiter of this.allWaiters) if (isSameMode(waiter, request.waiter)) this.#reject(waiter, refusal);
+      this.#advance();
+    }
+    this.#refuseSingleAttempts();
+    if (acquirer.stopped) return;
+
+    const { waiter } = request;
+    if (waiter.isExclusive || this.#mayQueue(request)) {
+      waiter.onBlocked?.();
+    } else {
+      // Its one attempt has failed. A waiter with time left stays in the list.
+      const refusal = this.diagnose(waiter);
+      this.#withdraw(acquirer);
+      if (waiter.isSingleAttempt) for (const each of this.#waiters.groupOf(waiter)) this.#reject(each, refusal);
+      this.#advance();
+    }
+    if (acquirer.isContended && isLimitedByStore(waiter)) this.#enforceMaxWaiters();
+  }
+
+  #onGranted(request: StoreRequest, lease: Lease, ttl: number): void {
+    // The store may grant a later request first.
+    const canUse = ({ acquirer, waiter }: StoreRequest): boolean =>
+      !acquirer.stopped && isSameMode(waiter, request.waiter) && waiter.request.ttl === ttl;
+    const { waiter } = this.#requests.find((other) => other === request || canUse(other)) as StoreRequest;
+    this.#removeRequest(request);
+    if (!request.acquirer.wasBlocked) this.#window += WINDOW_GROWTH;
+    this.#history.noteEnd(request.acquirer);
+    // The waiter for which the acquirer changed the ttl has left too. So might this one, if it awaited another change.
+    if (waiter.request.ttl !== ttl) void lease.renew(waiter.request.ttl);
+    this.#grant(waiter, lease);
+    // The earlier request may be between two polls, and there may be room for it too.
+    if (waiter !== request.waiter) this.#pollNow();
+  }
+
+  /** Gives a lease to a waiter and its group. */
+  #grant(leader: Waiter, lease: Lease, handOffs = 0): void {
+    const group = this.#waiters.groupOf(leader);
+    for (const waiter of group) this.#waiters.remove(waiter);
     this.#leases.set(lease, undefined);
-    this.#failure = undefined;
-    if (waiter.isExclusive) this.#exclusiveLease = lease;
-    if (this.#takenUntil > waiter.enqueuedAt) {
-      caller.contendedFor += this.#takenUntil - waiter.enqueuedAt;
-      caller.contendedKey = this.key;
+    if (leader.isExclusive) this.#exclusiveLease = lease;
+    for (const waiter of group) {
+      const { caller, request } = waiter;
+      this.#history.noteGrant(waiter);
+      waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs: handOffs++ }));
     }
-    waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs }));
-    if (waiter.isExclusive) this.#refuseQueued();
     this.#advance();
-    if (this.#waitsForPermit) this.#refuseQueued();
+    this.#refuseSingleAttempts();
   }
 
   #retain(lease: Lease, duration: number): void {
@@ -310,55 +335,36 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return this.waiters === 0 ? released : released.finally(() => this.#pollNow());
   }
 
-  /** Polls for the waiters that are next in line. */
   #pollNow(): void {
-    const [firstDispatch] = this.#dispatches;
-    firstDispatch?.acquirer.pollNow();
-    this.#acquirer?.pollNow();
+    for (const { acquirer } of this.#requests) acquirer.pollNow();
   }
 
   #reject(waiter: Waiter, refusal: Refusal): void {
-    if (this.#remove(waiter)) waiter.reject(refusal);
+    if (this.#waiters.remove(waiter)) waiter.reject(refusal);
   }
 
-  /** Returns `false` if the wait had already ended. */
-  #remove(waiter: Waiter): boolean {
-    if (waiter === this.#queue.head && this.#waitsForPermit && this.#obstacle(waiter)?.kind === 'contended') {
-      this.#takenUntil = this.context.clock.now();
-    }
-    if (this.#queue.remove(waiter)) {
-      if (waiter.isSingleAttempt) this.#singleAttempts -= 1;
-      return true;
-    }
-    const dispatch = this.#dispatched.get(waiter);
-    if (dispatch === undefined) return false;
-    this.#dispatched.delete(waiter);
-    dispatch.waiters.delete(waiter);
-    if (dispatch.waiters.size === 0) {
-      this.#dispatches.delete(dispatch);
-      this.#stop(dispatch.acquirer);
-    }
-    return true;
-  }
-
-  #stop(acquirer: Acquirer | undefined): void {
-    if (acquirer === undefined || acquirer.stopped) return;
-    this.#noteContention(acquirer);
-    const { status } = acquirer;
-    if (status !== undefined) this.#failure = status.kind === 'unreachable' ? status.cause : undefined;
+  #withdraw(acquirer: Acquirer): void {
+    this.#history.noteEnd(acquirer);
     acquirer.stop();
   }
 
-  #noteContention(acquirer: Acquirer): void {
-    if (acquirer.isContended) this.#takenUntil = this.context.clock.now();
+  #requestsOfMode(waiter: Waiter): StoreRequest[] {
+    return this.#requests.filter((request) => isSameMode(request.waiter, waiter));
   }
 
-  /** Returns the running acquirer that a waiter depends on. */
+  #requestOf(waiter: Waiter): StoreRequest | undefined {
+    const leader = this.#waiters.leaderOf(waiter);
+    return this.#requests.find((request) => request.waiter === leader && !request.acquirer.stopped);
+  }
+
+  /**
+   * Returns the acquirer whose status applies to a waiter: the first that has one, of the waiter's mode if it has a
+   * request, or else of the barrier's. It is not the waiter's own, which changes whenever an earlier waiter leaves.
+   */
   #acquirerOf(waiter: Waiter): Acquirer | undefined {
-    const dispatch = this.#dispatched.get(waiter);
-    if (dispatch !== undefined) return dispatch.acquirer;
-    if (!this.#waitsForPermit) return this.#acquirer?.stopped ? undefined : this.#acquirer;
-    return [...this.#dispatches].find(({ acquirer }) => acquirer.status !== undefined)?.acquirer;
+    const served = this.#requestOf(waiter) === undefined ? this.#barrier : waiter;
+    if (served === undefined) return undefined;
+    return this.#requestsOfMode(served).find(({ acquirer }) => acquirer.status && !acquirer.stopped)?.acquirer;
   }
 
   /**
@@ -386,23 +392,11 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   #isTakenLocally(waiter: Waiter): boolean {
     if (this.#exclusiveLease !== undefined) return true;
-    if (!this.#waitsForPermit || this.#dispatched.has(waiter)) return false;
-    if (this.#dispatches.size === 0) return true;
+    if (this.#barrier?.isExclusive !== false || this.#requestOf(waiter) !== undefined) return false;
+    // This process holds all permits.
+    if (this.#requestsOfMode(this.#barrier).length === 0) return true;
     // The requests in flight are for earlier callers, so a single attempt need not wait for their replies.
     return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
-  }
-
-  /**
-   * Explains a wait that ends while its first request is in flight. If that request is recent, the store has not
-   * failed, so the cause that consumed most of the wait is reported.
-   */
-  #refusalWithoutReply({ caller, enqueuedAt }: Waiter): Refusal {
-    const contendedHere = Math.max(0, this.#takenUntil - enqueuedAt);
-    const silentFor = this.context.clock.now() - enqueuedAt - contendedHere;
-    if (silentFor < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
-      return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
-    }
-    return { kind: 'unavailable', cause: this.#failure, silentFor };
   }
 
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {
@@ -416,17 +410,15 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     return obstacle?.kind === 'contended' ? obstacle : undefined;
   }
 
-  /** Refuses the queued single attempts, or all queued waiters, when the head cannot get the key now. */
-  #refuseQueued(all = false): void {
-    if (!all && this.#singleAttempts === 0) return;
-    for (const waiter of [...this.#queue]) {
-      const obstacle = all || waiter.isSingleAttempt ? this.#obstacle(waiter) : undefined;
-      if (obstacle === undefined) continue;
-      // `all` means that the failure is permanent, so a retry cannot help.
-      if (!all && obstacle.kind === 'unavailable' && waiter.request.shouldRetry?.()) continue;
+  /** Refuses the single attempts from the barrier on, if it is known that they cannot get the key now. */
+  #refuseSingleAttempts(): void {
+    if (!this.#waiters.hasSingleAttempts || this.#barrier === undefined) return;
+    for (const waiter of this.#waiters.toArray(this.#barrier)) {
+      const obstacle = waiter.isSingleAttempt ? this.#obstacle(waiter) : undefined;
+      if (obstacle === undefined || (obstacle.kind === 'unavailable' && waiter.request.shouldRetry?.())) continue;
       const status = this.#acquirerOf(waiter)?.status;
       this.#reject(waiter, obstacle);
-      // Shared waiters that reach the head may be compatible with the current holder, so they get their own attempt.
+      // The next waiters may be compatible with the current holder, so they get their own attempt.
       if (status?.kind === 'contended') this.#advance();
     }
     this.#advance();
@@ -436,7 +428,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #freePermits({ request }: Waiter): number {
     if (this.#exclusiveLease !== undefined) return 0;
     // Free permits are of no use behind an exclusive waiter.
-    const limit = Math.min(limitOf(request), limitOf(this.#queue.head?.request ?? request));
+    const limit = Math.min(limitOf(request), limitOf(this.#barrier?.request ?? request));
     return Math.max(0, limit - this.#leases.size);
   }
 
@@ -445,17 +437,14 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
    * not count.
    */
   #enforceMaxWaiters(): void {
-    const blocked = [...this.#dispatched.keys()].filter(
-      (waiter) => this.#acquirerOf(waiter)?.status?.kind === 'contended',
-    );
+    const undecided = this.#requests.filter(({ acquirer, waiter }) => !acquirer.wasBlocked && !waiter.isExclusive);
+    const uncounted = new Set(undecided.flatMap(({ waiter }) => this.#waiters.groupOf(waiter)));
     let ahead = this.#leases.size === 0 ? -1 : 0;
-    for (const waiter of [...blocked, ...this.#queue]) {
-      if (ahead < waiter.request.maxWaiters) {
-        ahead += 1;
-      } else {
-        this.#reject(waiter, this.#queueFull(waiter));
-      }
+    for (const waiter of this.allWaiters.filter((each) => !uncounted.has(each))) {
+      if (ahead < waiter.request.maxWaiters) ahead += 1;
+      else this.#reject(waiter, this.#queueFull(waiter));
     }
+    this.#advance();
   }
 
   /** A queue that an outage has filled is reported as that outage. */
@@ -466,16 +455,20 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 }
 
-/** Whether retrying cannot help, as with a wrong password. */
-function isPermanent(status: QueueStatus): boolean {
-  return status.kind === 'unreachable' && !isRetryable(status.cause);
+/** Whether a request can serve both waiters. Unless it is exclusive, a single attempt needs a request of its own. */
+function isSameMode(one: Waiter, other: Waiter): boolean {
+  return (
+    limitOf(one.request) === limitOf(other.request) &&
+    (one.isExclusive || one.isSingleAttempt === other.isSingleAttempt)
+  );
 }
 
-function hasMaxWaiters({ request }: Waiter): boolean {
-  return request.maxWaiters !== Infinity;
+function takeFirstOfMode(requests: StoreRequest[], waiter: Waiter): StoreRequest | undefined {
+  const index = requests.findIndex((request) => isSameMode(request.waiter, waiter));
+  return index < 0 ? undefined : requests.splice(index, 1)[0];
 }
 
-function firstOf(waiters: ReadonlySet<Waiter>): Waiter {
-  const [first] = waiters;
-  return first as Waiter;
+/** Whether `maxWaiters` cannot be decided on arrival, because only the store knows how many holders fit. */
+function isLimitedByStore({ isExclusive, request }: Waiter): boolean {
+  return !isExclusive && request.maxWaiters !== Infinity;
 }

@@ -12,12 +12,9 @@ import { about } from './lock-events.js';
 import { limitOf, type LockRequest } from './lock-request.js';
 import type { WaitTrace } from './lock-telemetry.js';
 
-/**
- * Shorter waits skip the status refresh, because the store's last status is recent enough to distinguish contention
- * from an outage.
- */
-const MIN_REFRESHED_WAIT_MS = 600;
 const MAX_REFRESH_LEAD_MS = 1_000;
+/** The most by which a call with several keys may exceed its wait, as a fraction of the wait and in ms. */
+const EXTRA_TIME = { fraction: 1 / 10, max: 250 };
 const NESTED_WAIT_WARNING_MS = 1_000;
 
 const WITHDRAWN = new Error('the call waits for an earlier key');
@@ -41,6 +38,8 @@ export interface WaiterQueue {
   readonly holds: readonly Hold[];
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
+  /** Returns whether the waiter has a request in the store that may yet be granted at once. */
+  awaitsReply(waiter: Waiter): boolean;
   /** Returns the refusal for a wait that ends now, which is derived from the store's last status. */
   diagnose(waiter: Waiter): Refusal;
   /** Ends the wait. */
@@ -124,9 +123,9 @@ export class Waiter implements Queued<Waiter>, Activity {
     return limitOf(this.request) === 1;
   }
 
-  /** Whether the earlier keys of the call have used up its wait. */
+  /** Whether the earlier keys of the call have used up its wait, and its extra time. */
   get isOverdue(): boolean {
-    return !this.isSingleAttempt && this.caller.acquiredKeys > 0 && this.enqueuedAt >= this.#deadline;
+    return !this.isSingleAttempt && this.caller.acquiredKeys > 0 && this.enqueuedAt >= this.#extendedDeadline;
   }
 
   /** Starts the timeout, and listens to the caller's signal. */
@@ -180,6 +179,16 @@ export class Waiter implements Queued<Waiter>, Activity {
     return this.caller.since + this.request.wait;
   }
 
+  /**
+   * The time until which the request for a further key may await its reply. In an overloaded queue, every call gets its
+   * first key just before the deadline. Without extra time for the other keys, none would complete.
+   */
+  get #extendedDeadline(): number {
+    if (this.caller.acquiredKeys === 0) return this.#deadline;
+    const extraTime = Math.min(this.request.wait * EXTRA_TIME.fraction, EXTRA_TIME.max);
+    return Math.max(this.#deadline, Math.min(this.enqueuedAt, this.#deadline) + extraTime);
+  }
+
   /** Returns a hold of the key in the same call chain that is still valid. */
   #checkAncestors(): Hold | undefined {
     return this.#ancestors.find((hold) => hold.checkHeld());
@@ -190,16 +199,16 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   #startTimeout(queue: WaiterQueue): void {
-    const { wait } = this.request;
-    const awaitDeadline = (): void => this.#at(this.#deadline, () => this.#timeOut(queue));
-    if (wait < MIN_REFRESHED_WAIT_MS) {
-      awaitDeadline();
-      return;
-    }
-    this.#at(this.#deadline - Math.min(wait / 2, MAX_REFRESH_LEAD_MS), () => {
-      awaitDeadline();
+    this.#at(this.#deadline - Math.min(this.request.wait / 2, MAX_REFRESH_LEAD_MS), () => {
+      this.#at(this.#deadline, () => this.#onDeadline(queue));
       queue.refreshStatus(this);
     });
+  }
+
+  #onDeadline(queue: WaiterQueue): void {
+    const extended = this.#extendedDeadline;
+    if (extended > this.#deadline && queue.awaitsReply(this)) this.#at(extended, () => this.#timeOut(queue, extended));
+    else this.#timeOut(queue, this.#deadline);
   }
 
   /**
@@ -208,12 +217,12 @@ export class Waiter implements Queued<Waiter>, Activity {
    *
    * @param deferredAt the time at which it last allowed for a stall
    */
-  #timeOut(queue: WaiterQueue, deferredAt = -Infinity): void {
+  #timeOut(queue: WaiterQueue, deadline: number, deferredAt = -Infinity): void {
     const { clock } = this.context;
     const now = clock.now();
     const refusal = queue.diagnose(this);
     if (refusal.kind === 'unavailable' && refusal.cause === undefined && now - refusal.silentFor > deferredAt) {
-      this.#timer = afterStall(clock, this.#deadline, () => this.#timeOut(queue, now));
+      this.#timer = afterStall(clock, deadline, () => this.#timeOut(queue, deadline, now));
     } else {
       queue.refuse(this, refusal);
     }

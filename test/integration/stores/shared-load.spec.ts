@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import Database from 'better-sqlite3';
+import { Redis } from 'ioredis';
 import mysql from 'mysql2/promise';
 import {
   EXCLUSIVE,
@@ -38,9 +39,12 @@ import { take } from '../../support/stores/requests.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
+import { until } from '../../support/time.js';
 import { HOUR } from './sql-fixture.js';
 
 const PROCESSES = 3;
+/** The entries that the processes may have in the queue of one key, for one mode. */
+const MAX_ENTRIES = 8 * PROCESSES;
 const WAIT = 90_000;
 const TTL = 120_000;
 // A stalled machine must not look like an outage.
@@ -101,38 +105,62 @@ function request(store: LockStore, key: string, mode: LockMode): { queued: Promi
 
 const times = <T>(length: number, make: (index: number) => T): T[] => Array.from({ length }, (_, index) => make(index));
 
+/** Returns a function that spreads callers over the processes. */
+async function startProcesses(
+  { proxy }: Backend,
+  createStore: () => LockStore,
+  roundTrip = 0,
+  max = DEFAULT_HAND_OFF.max,
+): Promise<(caller: number) => LockService> {
+  const services: LockService[] = [];
+  for (let index = 0; index < PROCESSES; index += 1) {
+    const stores = new Map([['default', createStore()]]);
+    const engine = new LockEngine({ stores, label: `process ${index}`, handOff: { ...DEFAULT_HAND_OFF, max } });
+    closers.push(() => engine.close(0));
+    const service = new LockService(
+      new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: WAIT, ttl: TTL }),
+    );
+    await service.withLock(ownerToken(), () => undefined);
+    services.push(service);
+  }
+  if (proxy) proxy.roundTrip = roundTrip;
+  return (caller) => services[caller % PROCESSES]!;
+}
+
+/** Takes all permits of a key, and makes `waiters` more callers wait for one. */
+async function startBacklog(processOf: (caller: number) => LockService, permits: number, waiters: number) {
+  const key = ownerToken();
+  const holders = await Promise.all(times(permits, (index) => processOf(index).acquire(key, { permits })));
+  const calls = times(waiters, (index) => processOf(index).withLock(key, { permits }, () => undefined));
+  // Calls that still wait at the end of a test are rejected by close().
+  for (const call of calls) call.catch(() => undefined);
+  const entries = async (): Promise<number> => (await processOf(0).inspect(key))?.waiters ?? 0;
+  await until(async () => (await entries()) >= MAX_ENTRIES);
+  return { holders, calls, entries };
+}
+
 /** Defines the tests in which the callers of several processes load one key. */
 function servesEveryCaller(backend: () => Backend, createStore: () => LockStore): void {
-  /** Returns a function that spreads callers over the processes. */
-  async function startProcesses(roundTrip: number, max: number): Promise<(caller: number) => LockService> {
-    const services = [];
-    for (let index = 0; index < PROCESSES; index += 1) {
-      const stores = new Map([['default', createStore()]]);
-      const engine = new LockEngine({ stores, label: `process ${index}`, handOff: { ...DEFAULT_HAND_OFF, max } });
-      closers.push(() => engine.close(0));
-      const service = new LockService(
-        new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default', wait: WAIT, ttl: TTL }),
-      );
-      await service.withLock(ownerToken(), () => undefined);
-      services.push(service);
-    }
-    const { proxy } = backend();
-    if (proxy) proxy.roundTrip = roundTrip;
-    const started: readonly LockService[] = services;
-    return (caller) => started[caller % PROCESSES]!;
-  }
-
   async function expectServed(calls: readonly Promise<unknown>[]): Promise<void> {
     const outcomes = await Promise.allSettled(calls);
     expect(outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? String(outcome.reason) : []))).toEqual([]);
   }
+
+  it('queues 8 requests for each process with a backlog of permits, and serves the whole backlog', async () => {
+    const { holders, calls, entries } = await startBacklog(await startProcesses(backend(), createStore), 30, 90);
+    // On etcd and ZooKeeper, an attempt that does not queue has an entry for a moment.
+    await until(async () => (await entries()) === MAX_ENTRIES);
+    await sleep(200);
+    await until(async () => (await entries()) === MAX_ENTRIES);
+    await expectServed([...holders.map((holder) => holder.release()), ...calls]);
+  });
 
   describe.each([
     ['with hand-off', DEFAULT_HAND_OFF.max],
     ['without hand-off', 0],
   ])('%s', (_, max) => {
     it('serves a stream of readers and a writer over a slow network', async () => {
-      const processOf = await startProcesses(20, max);
+      const processOf = await startProcesses(backend(), createStore, 20, max);
       const key = ownerToken();
       let readers = 0;
       let isWriting = false;
@@ -157,13 +185,13 @@ function servesEveryCaller(backend: () => Backend, createStore: () => LockStore)
     });
 
     it('serves 200 readers at once over a slow network', async () => {
-      const processOf = await startProcesses(20, max);
+      const processOf = await startProcesses(backend(), createStore, 20, max);
       const key = ownerToken();
       await expectServed(times(200, (index) => processOf(index).withLock(key, { mode: 'shared' }, () => sleep(10))));
     });
 
     it('serves many callers with 5 permits', async () => {
-      const processOf = await startProcesses(0, max);
+      const processOf = await startProcesses(backend(), createStore, 0, max);
       const key = ownerToken();
       let holders = 0;
       const work = async (): Promise<void> => {
@@ -324,6 +352,30 @@ if (hasServer('redis')) {
   describe('redis', () => {
     const backend = useBackend(() => RedisBackend.start());
     servesEveryCaller(backend, () => redisStore({ url: backend().url, ...PATIENT }));
+
+    /** Returns how often the server runs each command during `work`, including the commands of scripts. */
+    async function countCommands(work: () => Promise<unknown>): Promise<(command: string) => number> {
+      const admin = new Redis(backend().directUrl);
+      closers.push(() => admin.disconnect());
+      const before = await admin.info('commandstats');
+      await work();
+      const after = await admin.info('commandstats');
+      const calls = (stats: string, command: string) =>
+        Number(stats.match(`cmdstat_${command}:calls=(\\d+)`)?.[1] ?? 0);
+      return (command) => calls(after, command) - calls(before, command);
+    }
+
+    it('polls for a backlog of 450 callers as it does for 24', async () => {
+      const pollInterval = 500;
+      const createStore = () => redisStore({ url: backend().url, ...PATIENT, pollInterval });
+      const { entries } = await startBacklog(await startProcesses(backend(), createStore), 100, 450);
+      const start = performance.now();
+      const count = await countCommands(() => sleep(2 * pollInterval));
+      // Each poll reads the queue once, and its interval has a jitter of 25%.
+      const polls = MAX_ENTRIES * (1 + (performance.now() - start) / (0.75 * pollInterval));
+      expect(count('lrange')).toBeLessThanOrEqual(polls);
+      expect(await entries()).toBe(MAX_ENTRIES);
+    });
 
     it.each([
       ['readers', SHARED],

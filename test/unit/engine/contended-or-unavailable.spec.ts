@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import type { LockStore } from '../../../lib/core/contract/index.js';
+import { modeOf, type LockStore } from '../../../lib/core/contract/index.js';
+import type { Hold } from '../../../lib/core/engine/hold.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { codeOf } from '../../support/failure.js';
 import { TestEngine } from '../../support/test-engine.js';
@@ -37,7 +38,7 @@ it.each([
   { permits: 'stay taken', heldFor: 60_000 },
   { permits: 'become free', heldFor: 1_500 },
 ])(
-  'reports contention to waiters that each expire before their reply, if the permits $permits',
+  'reports contention to a queue whose waiters get their turn just before they expire, if the permits $permits',
   async ({ heldFor }) => {
     const [store, mode] = [distant(), { kind: 'permits', limit: 2 } as const];
     const rival = new TestEngine(store);
@@ -51,6 +52,57 @@ it.each([
     }
     expect(new Set((await Promise.all(outcomes)).filter(Boolean))).toEqual(new Set(['LOCK_CONTENDED']));
     clearTimeout(timer);
+    await rival.close();
+  },
+);
+
+it.each([
+  { limit: 1, hold: 10 },
+  { limit: 2, hold: 0 },
+  { limit: 2, hold: 10 },
+  { limit: 10, hold: 50 },
+  { limit: Infinity, hold: 10 },
+])('reports a store that is slower than the wait as an outage, with $limit holders for $hold ms', async (load) => {
+  process = new TestEngine(distant(650));
+  const use = (hold: Hold) => elapse(load.hold).then(() => void hold.release());
+  const outcomes = [];
+  for (let call = 0; call < 75; call += 1) {
+    outcomes.push(process.acquire('k', { mode: modeOf(load.limit), wait: 500 }).then(use, codeOf));
+    await elapse(40);
+  }
+  expect(new Set((await Promise.all(outcomes)).filter(Boolean))).toEqual(new Set(['LOCK_UNAVAILABLE']));
+});
+
+it.each([
+  { holder: 'another process', limits: [1, 2, 1], holds: 1 },
+  { holder: 'this process', limits: [2, 1], holds: 2 },
+])('reports contention to waiters of several modes that expire together behind $holder', async ({ limits, holds }) => {
+  process = new TestEngine(distant());
+  const rival = new TestEngine(process.store);
+  const mode = modeOf(holds);
+  for (let hold = 0; hold < holds; hold += 1) await (holds === 1 ? rival : process).acquire('k', { mode });
+  const outcomes = limits.map((limit) => process.acquire('k', { mode: modeOf(limit), wait: 500 }).catch(codeOf));
+  expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['LOCK_CONTENDED']));
+  await rival.close();
+});
+
+it.each([1, 2, 20, Infinity])(
+  'reports a store that has gone silent to short waits that inherit a request, with a limit of %d',
+  async (limit) => {
+    const store = memoryStore();
+    const rival = new TestEngine(store);
+    await rival.acquire('k');
+    process = new TestEngine(store);
+    const timeOut = () => elapse(2_000).then(() => Promise.reject(new Error('timeout')));
+    const outcomes = [];
+    for (let call = 0; call < 60; call += 1) {
+      if (call === 20) Object.assign(store, { acquire: timeOut, inspect: timeOut });
+      outcomes.push(process.acquire('k', { mode: modeOf(limit), wait: 500 }).catch(codeOf));
+      await elapse(50);
+    }
+    const codes = await Promise.all(outcomes);
+    expect(new Set(codes.slice(0, 10))).toEqual(new Set(['LOCK_CONTENDED']));
+    expect(new Set(codes.slice(20))).toEqual(new Set(['LOCK_UNAVAILABLE']));
     await rival.close();
   },
 );

@@ -1,4 +1,4 @@
-import { beforeEach, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockStore } from '../../../lib/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
@@ -68,6 +68,35 @@ it('sends a linear number of requests when every key is contended', async () => 
   await fleet.clock.advance(6_000);
   expect(call.value).toBe('ran');
   expect(requests.length).toBeLessThanOrEqual(4 * keys.length);
+});
+
+describe('a call that gets its first key just before its wait ends', () => {
+  /** The call requests its second key 5 ms before the end of `wait`. */
+  async function call(wait: number, replyTime: number) {
+    const locks = fleet.start(distant((key) => (key === 'b' ? replyTime : 0)));
+    const first = fleet.track(locks.acquire('a'));
+    await fleet.clock.advance(0);
+    fleet.clock.after(wait - 5, () => void first.value!.release());
+    const outcome = fleet.track(locks.withLock(['a', 'b'], { wait }, () => 'ran'));
+    await fleet.clock.advance(2 * wait);
+    return outcome;
+  }
+
+  it('awaits the reply for the next key', async () => {
+    expect(await call(1_000, 90)).toEqual({ value: 'ran', settledAt: 1_085 });
+  });
+
+  it.each([
+    { wait: 1_000, extraTime: 100 },
+    { wait: 5_000, extraTime: 250 },
+  ])('does so for $extraTime ms with a wait of $wait ms', async ({ wait, extraTime }) => {
+    expect(await call(wait, 300)).toMatchObject({ error: expect.any(Error), settledAt: wait - 5 + extraTime });
+  });
+
+  it('gets no extra time, and frees the first key, if the next is known to be taken', async () => {
+    await fleet.occupy('b', 5_000);
+    expect(await call(1_000, 1)).toMatchObject({ error: { code: 'LOCK_CONTENDED' }, settledAt: 1_000 });
+  });
 });
 
 it('reports one outage for a call, and not one for each key', async () => {

@@ -14,7 +14,8 @@ export const ours = (store, settings) => ({ file: 'ours', store, ...settings });
 /**
  * Connects a contestant, and loads the code of no other.
  *
- * @returns `{ withLock(key, body, options), close() }`. Only ours and redis-semaphore (`permits`) take options.
+ * @returns `{ withLock(key, body, options), close() }`. Only ours and redis-semaphore take options (`permits` and
+ *   `wait`), and have `isTimeout(error)`.
  */
 export async function openContestant(contestant, context) {
   const { default: open } = await import(`./${contestant.file}.mjs`);

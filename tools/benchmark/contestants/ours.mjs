@@ -41,6 +41,7 @@ export default async function (context, contestant) {
   const locks = app.get(LockService);
   return {
     withLock: (key, body, options) => (options ? locks.withLock(key, options, body) : locks.withLock(key, body)),
+    isTimeout: (error) => error.code === 'LOCK_CONTENDED',
     close: () => app.close(),
   };
 }

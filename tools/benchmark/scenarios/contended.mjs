@@ -18,6 +18,9 @@ export const describeLoad = ({ processes, callers, holdMs }) =>
  * Creates a scenario in which callers in several processes request one key continuously. A turn takes an optional
  * number of permits. It fails if a call fails, or if the key had too many holders.
  *
+ * With `arrivals` as the second argument of a turn, the callers do not wait for each other: `perSecond` calls arrive,
+ * and each gives up after `waitMs`.
+ *
  * @param load the `processes`, the `callers` in each, `holdMs`, and the `durationMs` of a turn
  */
 export const contended = (load) =>
@@ -32,20 +35,23 @@ export const contended = (load) =>
       return (await requestAll('run', { ...load, ...overrides, key: `hot:${randomUUID()}`, start })).flat();
     }
 
-    async function turn(permits) {
-      const calls = await run({ permits });
+    async function turn(permits, arrivals) {
+      // The queue is full only once the first calls time out.
+      const measuredFrom = SETTLING_MS + (arrivals?.waitMs ?? 0);
+      const durationMs = load.durationMs + (arrivals?.waitMs ?? 0);
+      const calls = await run({ permits, arrivals, durationMs });
       if (mostHolders(calls) > (permits ?? 1)) throw new Error(`Too many holders: ${JSON.stringify(contestant)}`);
-      return summarize(calls, load.durationMs);
+      return summarize(calls, measuredFrom, durationMs);
     }
 
     return { warmUp: () => run(WARM_UP), phases: [turn], stop: () => Promise.all(workers.map(stopWorker)) };
   };
 
-function summarize(calls, durationMs) {
-  const completed = calls.filter(({ to }) => to > SETTLING_MS && to <= durationMs);
+function summarize(calls, measuredFrom, durationMs) {
+  const completed = calls.filter(({ to }) => to > measuredFrom && to <= durationMs);
   const waits = calls.map(({ called, from }) => from - called);
   return {
-    rate: (completed.length * 1000) / (durationMs - SETTLING_MS),
+    rate: (completed.length * 1000) / (durationMs - measuredFrom),
     waitP50Ms: percentile(waits, 0.5),
     waitP99Ms: percentile(waits, 0.99),
   };

@@ -10,7 +10,7 @@ async function open({ contestant, context }) {
 }
 
 /** Returns when each call was made and held the key, in ms since `start` on the machine's monotonic clock. */
-async function run({ key, start, durationMs, callers, holdMs, permits }) {
+async function run({ key, start, durationMs, processes, callers, holdMs, permits, arrivals }) {
   const now = () => Number(process.hrtime.bigint() - start) / 1e6;
   const calls = [];
 
@@ -28,8 +28,19 @@ async function run({ key, start, durationMs, callers, holdMs, permits }) {
     }
   }
 
+  async function callAtRate({ perSecond, waitMs }) {
+    const interval = (1000 * processes) / perSecond;
+    const started = [];
+    for (let called = 0; called < durationMs; called += interval) {
+      if (called > now()) await sleep(called - now());
+      const call = locks.withLock(key, () => hold(called), { wait: waitMs, permits });
+      started.push(call.catch((error) => locks.isTimeout(error) || Promise.reject(error)));
+    }
+    await Promise.all(started);
+  }
+
   await sleep(Math.max(0, -now()));
-  await Promise.all(Array.from({ length: callers }, callRepeatedly));
+  await (arrivals ? callAtRate(arrivals) : Promise.all(Array.from({ length: callers }, callRepeatedly)));
   return calls;
 }
 

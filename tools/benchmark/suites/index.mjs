@@ -10,6 +10,7 @@ export const SUITES = {
   'hot-key': { servers: ['redis'], roundTrips: [0, 2] },
   stores: { servers: ['redlock', 'postgres', 'mysql', 'mongodb', 'etcd', 'zookeeper'] },
   permits: { servers: SERVERS_WITH_PERMITS, roundTrips: [0, 20] },
+  overload: { servers: SERVERS_WITH_PERMITS, roundTrips: [20] },
   // Selected by --against.
   against: { servers: ['redis'], onRequest: true },
   // The source of the table in docs/stores/redis-topologies.md.

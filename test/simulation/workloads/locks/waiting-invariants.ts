@@ -29,12 +29,10 @@ export const WAITING_INVARIANTS: Record<string, Invariant<Records>> = {
   *'a wait ends by its timeout or abort'(records) {
     for (const call of records.calls) {
       const { name, options, calledAt, waitEndedAt, process } = call;
-      const wait = options.wait > 0 ? options.wait : singleAttemptTime(records, call);
+      const wait = options.wait > 0 ? options.wait + extraTime(call) : singleAttemptTime(records, call);
       const deadline = calledAt + Math.min(wait, options.abortAfter) + TIMER_TOLERANCE_MS;
-      if (
-        waitEndedAt > deadline &&
-        !process.host.wasPaused(options.wait > 0 ? deadline - TIMER_TOLERANCE_MS : calledAt, deadline)
-      ) {
+      const dueAt = calledAt + Math.min(options.wait, options.abortAfter);
+      if (waitEndedAt > deadline && !process.host.wasPaused(dueAt, deadline)) {
         yield `${name} waited ${waitEndedAt - calledAt} ms`;
       }
     }
@@ -48,13 +46,25 @@ export const WAITING_INVARIANTS: Record<string, Invariant<Records>> = {
     }
   },
 
-  *'no caller passes an earlier exclusive waiter of its process'({ calls, holders }) {
-    for (const [earlier, later] of pairs(calls.filter(queuesOnArrival))) {
-      if (!later.holder || !isExclusive(earlier) || !areLocalRivals(earlier, later)) continue;
-      const passed = earlier.holder
-        ? holders.indexOf(later.holder) < holders.indexOf(earlier.holder)
-        : later.waitEndedAt < earlier.waitEndedAt;
-      if (passed) yield `${later.name} passed ${earlier.name}`;
+  *'a caller passes an earlier exclusive waiter of its process only with an inherited request'({ calls, holders }) {
+    for (const [index, writer] of calls.entries()) {
+      if (!queuesOnArrival(writer) || !isExclusive(writer)) continue;
+      const isRival = (call: Call): boolean => areLocalRivals(call, writer);
+      const unclaimed = calls.slice(0, index).filter((call) => isRival(call) && mayLeaveRequest(call, writer.calledAt));
+      const leases = new Set<bigint>();
+      for (const later of calls.slice(index).filter((call) => isRival(call) && queuesOnArrival(call))) {
+        if (!later.holder) continue;
+        const passed = writer.holder
+          ? holders.indexOf(later.holder) < holders.indexOf(writer.holder)
+          : later.waitEndedAt < writer.waitEndedAt;
+        // A group of readers inherits one request together.
+        const lease = later.holder.token >> HAND_OFF_BITS;
+        if (!passed || (isShared(later) && leases.has(lease))) continue;
+        leases.add(lease);
+        const inherited = unclaimed.findIndex(({ options }) => options.limit === later.options.limit);
+        if (isExclusive(later) || inherited < 0) yield `${later.name} passed ${writer.name}`;
+        else unclaimed.splice(inherited, 1);
+      }
     }
   },
 
@@ -194,6 +204,17 @@ function transferTime({ world }: Records): number {
   return 4 * 2 * world.environment.latency + TIMER_TOLERANCE_MS;
 }
 
+/** Returns the time by which a call may exceed its wait, for a key that it requests at the very end. */
+function extraTime({ keys, options }: Call): number {
+  return keys.length > 1 ? Math.min(options.wait / 10, 250) : 0;
+}
+
+/** Whether a call may have left its request to another caller, at or after `time`. */
+function mayLeaveRequest({ holder, keys, waitEndedAt }: Call, time: number): boolean {
+  // A call with several keys gives up the later ones when an earlier key is blocked.
+  return (holder === undefined || keys.length > 1) && waitEndedAt >= time;
+}
+
 /**
  * Returns the time limit of a call with `wait: 0`: one request per key, after those that local callers ahead of it have
  * left in flight.
@@ -214,16 +235,13 @@ function demandOf({ calledAt, waitEndedAt, holder, options }: Call): Period {
   return { from: calledAt, to: holder ? Math.max(holder.releasedAt, holder.startedAt + options.minHold) : waitEndedAt };
 }
 
-/**
- * A process keeps its position in the store's queue when an exclusive waiter or a reader gives up, and another of its
- * kind is behind it.
- */
+/** A process keeps its position in the store's queue when a waiter gives up, and another of its mode is behind it. */
 function mayInheritPlace({ calls }: Records, call: Call): boolean {
   const wait = { from: call.calledAt, to: call.waitEndedAt };
   const gaveUp = calls.filter(
     (other) => areLocalRivals(other, call) && other.options.limit === call.options.limit && !other.holder,
   );
-  return (isExclusive(call) || isShared(call)) && gaveUp.some((other) => overlap(demandOf(other), wait));
+  return gaveUp.some((other) => overlap(demandOf(other), wait));
 }
 
 function mayHold(call: Call, period: Period): boolean {

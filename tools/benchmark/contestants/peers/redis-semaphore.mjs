@@ -1,12 +1,12 @@
 import { Redis } from 'ioredis';
-import { Mutex, Semaphore } from 'redis-semaphore';
+import { Mutex, Semaphore, TimeoutError } from 'redis-semaphore';
 import { POLL, TTL } from './settings.mjs';
 
 export default async function ({ redisUrl }) {
   const client = new Redis(redisUrl);
   return {
-    async withLock(key, body, { permits } = {}) {
-      const options = { lockTimeout: TTL, acquireTimeout: 3_600_000, retryInterval: POLL };
+    async withLock(key, body, { permits, wait = Infinity } = {}) {
+      const options = { lockTimeout: TTL, acquireTimeout: Math.min(wait, 3_600_000), retryInterval: POLL };
       const lock = permits ? new Semaphore(client, key, permits, options) : new Mutex(client, key, options);
       await lock.acquire();
       try {
@@ -15,6 +15,7 @@ export default async function ({ redisUrl }) {
         await lock.release();
       }
     },
+    isTimeout: (error) => error instanceof TimeoutError,
     close: () => client.quit(),
   };
 }

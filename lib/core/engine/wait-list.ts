@@ -1,0 +1,91 @@
+import { Fifo } from '../../utils/fifo.js';
+import { canJoinGroup, type HandOffLimits } from './hand-off.js';
+import { limitOf } from './lock-request.js';
+import type { Waiter } from './waiter.js';
+
+/**
+ * The waiters of one key in one process, in the order of arrival.
+ *
+ * A *group* is what one grant of the store serves: readers with the same options that have no other mode between them,
+ * or else a single waiter. The first waiter of a group is its *leader*. A group leaves the list with its grant, so a
+ * reader never joins a lease that is already held, which could starve a writer.
+ */
+export class WaitList {
+  readonly #leaders = new Fifo<Waiter>();
+  /** The group of each reader that can share a lease. */
+  readonly #groups = new Map<Waiter, Waiter[]>();
+  #length = 0;
+  #singleAttempts = 0;
+
+  constructor(private readonly limits: HandOffLimits) {}
+
+  /** The first leader. `behind` links it to the next. */
+  get head(): Waiter | undefined {
+    return this.#leaders.head;
+  }
+
+  get length(): number {
+    return this.#length;
+  }
+
+  /** Whether a waiter has `wait: 0`. It saves scanning a long list at each reply. */
+  get hasSingleAttempts(): boolean {
+    return this.#singleAttempts > 0;
+  }
+
+  push(waiter: Waiter): void {
+    const group = this.#groupFor(waiter);
+    if (group === undefined || group.length === 0) this.#leaders.push(waiter);
+    if (group !== undefined) {
+      group.push(waiter);
+      this.#groups.set(waiter, group);
+    }
+    this.#count(waiter, 1);
+  }
+
+  /** Removes the waiter, and returns whether it was listed. */
+  remove(waiter: Waiter): boolean {
+    const group = this.#groups.get(waiter);
+    if (group === undefined) {
+      if (!this.#leaders.remove(waiter)) return false;
+    } else {
+      this.#groups.delete(waiter);
+      if (group[0] === waiter && group[1] !== undefined) this.#leaders.insertBehind(waiter, group[1]);
+      this.#leaders.remove(waiter);
+      group.splice(group.indexOf(waiter), 1);
+    }
+    this.#count(waiter, -1);
+    return true;
+  }
+
+  leaderOf(waiter: Waiter): Waiter {
+    return this.#groups.get(waiter)?.[0] ?? waiter;
+  }
+
+  /** Returns a copy of a waiter's group. */
+  groupOf(waiter: Waiter): Waiter[] {
+    return this.#groups.get(waiter)?.slice() ?? [waiter];
+  }
+
+  /** Returns a copy of the list, from the group of `first` on. */
+  toArray(first = this.head): Waiter[] {
+    const waiters: Waiter[] = [];
+    for (let leader = first; leader !== undefined; leader = leader.behind) waiters.push(...this.groupOf(leader));
+    return waiters;
+  }
+
+  /** Returns the group that a new waiter joins, an empty one if it is the first, or `undefined` if it cannot share. */
+  #groupFor({ request }: Waiter): Waiter[] | undefined {
+    if (!canJoinGroup(request, 1, request, this.limits)) return undefined;
+    for (let leader = this.#leaders.tail; leader && limitOf(leader.request) === Infinity; leader = leader.before) {
+      const group = this.#groups.get(leader);
+      if (group !== undefined && canJoinGroup(leader.request, group.length, request, this.limits)) return group;
+    }
+    return [];
+  }
+
+  #count({ isSingleAttempt }: Waiter, change: 1 | -1): void {
+    this.#length += change;
+    if (isSingleAttempt) this.#singleAttempts += change;
+  }
+}

@@ -1,0 +1,57 @@
+import { ours, PEERS } from '../contestants/index.mjs';
+import { contended } from '../scenarios/contended.mjs';
+import { ms } from '../support/format.mjs';
+
+export const title = 'One key at ten times its capacity';
+
+const LOAD = { processes: 3, callers: 10, holdMs: 20 };
+const OVERLOAD = 10;
+const WAIT_MS = 1_000;
+const PERMITS = 2;
+const ROWS = [
+  ...[undefined, PERMITS].flatMap((permits) => [
+    { name: 'redis-semaphore', contestant: PEERS['redis-semaphore'], permits },
+    { name: 'ours, redis', contestant: ours('redis'), permits },
+  ]),
+  ...['postgres', 'mysql', 'etcd', 'zookeeper'].map((store) => ({
+    name: `ours, ${store}`,
+    contestant: ours(store),
+    permits: PERMITS,
+  })),
+];
+
+/** Measures each row once, which shows large differences only. */
+export async function run(context) {
+  const start = contended({ ...LOAD, durationMs: context.quick ? 500 : 3_000 });
+  const rows = [];
+  for (const { name, contestant, permits } of ROWS) {
+    for (const { roundTrip, urls } of context.networks) {
+      const runner = await start(contestant, { ...context, ...urls });
+      await runner.warmUp();
+      const [turn] = runner.phases;
+      const { rate: capacity } = await turn(permits);
+      const { rate } = await turn(permits, { perSecond: OVERLOAD * capacity, waitMs: WAIT_MS });
+      await runner.stop();
+      rows.push({ name, permits, roundTrip, capacity, rate });
+    }
+  }
+  return rows;
+}
+
+export const print = (rows, render) =>
+  render(
+    [
+      `${LOAD.processes} processes, held ${LOAD.holdMs} ms`,
+      'lock',
+      'round trip',
+      'capacity, holds/s',
+      `at ${OVERLOAD} × capacity, holds/s`,
+    ],
+    rows.map(({ name, permits, roundTrip, capacity, rate }) => [
+      name,
+      permits ? `${permits} permits` : 'mutex',
+      ms(roundTrip),
+      Math.round(capacity),
+      Math.round(rate),
+    ]),
+  );
