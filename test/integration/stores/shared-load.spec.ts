@@ -377,6 +377,21 @@ if (hasServer('redis')) {
       expect(await entries()).toBe(MAX_ENTRIES);
     });
 
+    it('reads the holders of a key once to renew all of its leases', async () => {
+      const store = await opened(redisStore({ url: backend().url, ...PATIENT }));
+      const keys = [ownerToken(), ownerToken()];
+      const holds = await Promise.all(times(100, (index) => take(store, keys[index % 2]!, { mode: SHARED, ttl: TTL })));
+      await holds[2]!.release();
+
+      const count = await countCommands(async () => {
+        const outcomes = await store.renew!(holds.map((hold, index) => ({ hold, ttl: index === 1 ? 2 * HOUR : HOUR })));
+        expect(outcomes).toEqual(holds.map((_, index) => (index === 2 ? 'lost' : 'renewed')));
+      });
+      expect(count('hgetall')).toBe(keys.length);
+      const { holders = [] } = (await store.inspect(keys[1]!)) ?? {};
+      expect(holders.map(({ remaining = 0 }) => Math.round(remaining / HOUR))).toEqual([2, ...times(49, () => 1)]);
+    });
+
     it.each([
       ['readers', SHARED],
       ['permits', modeOf(3)],

@@ -219,7 +219,8 @@ local me, ttl, label, settings, waits, limit = ARGV[1], ARGV[2], ARGV[3], ARGV[4
 local queue, caller, now = queue_of(KEYS[1], KEYS[2], settings), {owner = me, limit = limit}, now_ms()
 local value = redis.call('GET', KEYS[1])
 local is_exclusive = value and value ~= SHARED
-local others, mine = read_holders(KEYS[4], now, me)
+local others, own = read_holders(KEYS[4], now, {[me] = true})
+local mine = own[me]
 -- Callers that waited before this one go first.
 if mine or (not is_exclusive and has_room(others, limit) and grant_next(queue, others, caller)) then
   local holder = {expiry = now + ttl, limit = limit, fence = mine and mine.fence or next_fence(KEYS[3]), label = label}
@@ -258,7 +259,8 @@ export const leaveScript = script(
 local me, settings, only_queue = ARGV[1], ARGV[2], ARGV[3] ~= ''
 local queue, now = queue_of(KEYS[1], KEYS[2], settings), now_ms()
 dequeue(queue, me)
-local others, mine = read_holders(KEYS[3], now, me)
+local others, own = read_holders(KEYS[3], now, {[me] = true})
+local mine = own[me]
 local held = mine ~= nil
 if me == '' then
   held, others = others.count > 0, vacant()
@@ -283,7 +285,7 @@ return with_outbox(held and 1 or 0)
 );
 
 /**
- * Extends the leases of holders. Never creates one.
+ * Extends the leases of holders. Never creates one. It reads the holders of each key once, for all of its leases.
  *
  * KEYS: the lock and the holder hash of each lease
  * ARGV: the owner and the ttl in ms of each lease
@@ -299,28 +301,45 @@ export const renewSharedScript = script(
   `
 local now = now_ms()
 
-local function renew(lock, hash, me, ttl)
-  local others, mine = read_holders(hash, now, me)
-  if not mine or redis.call('GET', lock) ~= SHARED then
-    return 0
+-- Takes the ttl of each owner. Returns the renewed entries by owner.
+local function renew(lock, hash, ttls)
+  local others, own = read_holders(hash, now, ttls)
+  if not next(own) or redis.call('GET', lock) ~= SHARED then
+    return {}
   end
-  mine.expiry = now + ttl
-  keep_shared(lock, hash, math.max(others.last_expiry, mine.expiry) - now)
-  redis.call('HSET', hash, me, format_holder(mine))
-  return 1
+  local last_expiry = others.last_expiry
+  for owner, holder in pairs(own) do
+    holder.expiry = now + ttls[owner]
+    last_expiry = math.max(last_expiry, holder.expiry)
+  end
+  keep_shared(lock, hash, last_expiry - now)
+  for owner, holder in pairs(own) do
+    redis.call('HSET', hash, owner, format_holder(holder))
+  end
+  return own
 end
 
-local outcomes = {}
-for i = 1, #KEYS / 2 do
-  local ok, outcome = pcall(renew, KEYS[2 * i - 1], KEYS[2 * i], ARGV[2 * i - 1], ARGV[2 * i])
-  if not ok then
-    local message = type(outcome) == 'table' and outcome.err or outcome
-    -- A key that was overwritten with another type loses only its own leases.
-    if not string.find(message, 'WRONGTYPE', 1, true) then
-      return {err = message}
+local ttls = {}
+for i = 1, #KEYS, 2 do
+  ttls[KEYS[i]] = ttls[KEYS[i]] or {}
+  ttls[KEYS[i]][ARGV[i]] = ARGV[i + 1]
+end
+
+local renewed, outcomes = {}, {}
+for i = 1, #KEYS, 2 do
+  local lock = KEYS[i]
+  if not renewed[lock] then
+    local ok, result = pcall(renew, lock, KEYS[i + 1], ttls[lock])
+    if not ok then
+      local message = type(result) == 'table' and result.err or result
+      -- A key that was overwritten with another type loses only its own leases.
+      if not string.find(message, 'WRONGTYPE', 1, true) then
+        return {err = message}
+      end
     end
+    renewed[lock] = ok and result or {}
   end
-  outcomes[i] = ok and outcome or 0
+  table.insert(outcomes, renewed[lock][ARGV[i]] and 1 or 0)
 end
 return outcomes
 `,

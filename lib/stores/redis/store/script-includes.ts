@@ -126,18 +126,19 @@ local function parse_holder(text)
   return expiry and {expiry = tonumber(expiry), limit = tonumber(limit), fence = fence, label = label}
 end
 
--- Returns two values: the occupancy of the other owners, with their first and last expiry and one of their labels,
--- and the caller's own entry, if any. Removes expired and malformed holders.
-local function read_holders(hash, now, me)
-  local others, mine = vacant(), nil
+-- Takes a table whose keys are the caller's owners. Returns two values: the occupancy of the other owners, with their
+-- first and last expiry and one of their labels, and the caller's entries by owner. Removes expired and malformed
+-- holders.
+local function read_holders(hash, now, owners)
+  local others, own = vacant(), {}
   others.last_expiry, others.label = now, ''
   local fields = redis.call('HGETALL', hash)
   for i = 1, #fields, 2 do
     local owner, holder = fields[i], parse_holder(fields[i + 1])
     if not holder or holder.expiry <= now then
       redis.call('HDEL', hash, owner)
-    elseif owner == me then
-      mine = holder
+    elseif owners[owner] then
+      own[owner] = holder
     else
       occupy(others, holder.limit)
       others.label = holder.label
@@ -145,7 +146,7 @@ local function read_holders(hash, now, me)
       others.last_expiry = math.max(others.last_expiry, holder.expiry)
     end
   end
-  return others, mine
+  return others, own
 end
 
 local function keep_shared(lock, hash, duration)
