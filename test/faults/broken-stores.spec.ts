@@ -111,9 +111,9 @@ async function run(defect: Defect): Promise<Verdict> {
         .then(() => link.healed)
         .then(request),
     );
-    const app = await NestFactory.createApplicationContext(LockModule.forRoot({ store, ttl: TTL_MS }), {
-      logger: false,
-    });
+    // A hand-off during an overlap would issue a token below that of the other holder, and so add a second symptom.
+    const root = LockModule.forRoot({ store, ttl: TTL_MS, handOff: { max: 0 } });
+    const app = await NestFactory.createApplicationContext(root, { logger: false });
     const finished = new Client({ worker, locks: app.get(LockService), history, random }).run(workloads);
     processes.push({ link, app, finished });
   }
