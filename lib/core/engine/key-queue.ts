@@ -13,7 +13,10 @@ import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 
 /** The number of requests of one mode that may wait in the store's queue, where each of them polls. */
 const MAX_QUEUED_REQUESTS = 8;
-/** With more, a busy semaphore wastes requests. With less, permits that become free together are taken more slowly. */
+/**
+ * The number of further requests that each immediate grant allows. A larger value wastes requests on a busy semaphore,
+ * and a smaller one is slower to take permits that become free together.
+ */
 const WINDOW_GROWTH = 3;
 /** A status this recent is not verified for a timeout. In a long queue, timeouts would otherwise flood the store. */
 const FRESH_STATUS_MS = 100;
@@ -21,7 +24,7 @@ const FRESH_STATUS_MS = 100;
 /** One acquisition in the store. */
 interface StoreRequest {
   readonly acquirer: Acquirer;
-  /** The leader of the group that it is matched with. It can change, but not to a waiter of another mode. */
+  /** The first waiter of the group that it is matched with. It can change, but only within its mode. */
   waiter: Waiter;
 }
 
@@ -97,6 +100,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (waiter.isSingleAttempt) this.#acquirerOf(waiter)?.refreshStatus();
     // An arrival behind the barrier changes nothing.
     if (this.#barrier === undefined) this.#advance();
+    // If this process holds all permits, no reply of the store will end a single attempt.
     if (waiter.isSingleAttempt && waiter === this.#barrier && this.#isTakenLocally(waiter))
       this.#refuseSingleAttempts();
     if (isLimitedByStore(waiter) && this.#acquirerOf(waiter)?.isContended) this.#enforceMaxWaiters();
@@ -127,7 +131,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   refuse(waiter: Waiter, refusal: Refusal): void {
-    // The waiters behind it may now depend on a new request, which has no status yet.
+    // Recorded for the waiters behind it, which may time out before their own request has a reply.
     if (this.#obstacle(waiter)?.kind === 'contended') this.#history.noteTaken();
     else if (refusal.kind === 'unavailable') this.#history.noteSilence(refusal.silentFor);
     this.#reject(waiter, refusal);
@@ -226,7 +230,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     // Withdrawn requests count: the contract allows only one exclusive acquisition of a key at a time.
     const requests = this.#requestsOfMode(waiter).length;
     if (waiter.isExclusive) return requests === 0 && this.#exclusiveLease === undefined;
-    if (waiter.isSingleAttempt ? this.#exclusiveLease !== undefined : requests >= this.#window) return false;
+    if (waiter.isSingleAttempt && this.#exclusiveLease !== undefined) return false;
+    if (!waiter.isSingleAttempt && requests >= this.#window) return false;
     const limit = limitOf(waiter.request);
     return limit === Infinity || requests + this.leases.filter(({ mode }) => mode.limit === limit).length < limit;
   }
@@ -286,14 +291,15 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   #onGranted(request: StoreRequest, lease: Lease, ttl: number): void {
-    // The store may grant a later request first.
+    // If the store grants a later request first, the lease still goes to the earliest waiter that can use it.
     const canUse = ({ acquirer, waiter }: StoreRequest): boolean =>
       !acquirer.stopped && isSameMode(waiter, request.waiter) && waiter.request.ttl === ttl;
     const { waiter } = this.#requests.find((other) => other === request || canUse(other)) as StoreRequest;
     this.#removeRequest(request);
     if (!request.acquirer.wasBlocked) this.#window += WINDOW_GROWTH;
     this.#history.noteEnd(request.acquirer);
-    // The waiter for which the acquirer changed the ttl has left too. So might this one, if it awaited another change.
+    // The acquirer has set the ttl for a waiter that has left since. This second change is not awaited: in an
+    // overloaded queue, the next waiter would time out during it too.
     if (waiter.request.ttl !== ttl) void lease.renew(waiter.request.ttl);
     this.#grant(waiter, lease);
     // The earlier request may be between two polls, and there may be room for it too.
@@ -301,11 +307,11 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   /** Gives a lease to a waiter and its group. */
-  #grant(leader: Waiter, lease: Lease, handOffs = 0): void {
-    const group = this.#waiters.groupOf(leader);
+  #grant(first: Waiter, lease: Lease, handOffs = 0): void {
+    const group = this.#waiters.groupOf(first);
     for (const waiter of group) this.#waiters.remove(waiter);
     this.#leases.set(lease, undefined);
-    if (leader.isExclusive) this.#exclusiveLease = lease;
+    if (first.isExclusive) this.#exclusiveLease = lease;
     for (const waiter of group) {
       const { caller, request } = waiter;
       this.#history.noteGrant(waiter);
@@ -353,8 +359,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   #requestOf(waiter: Waiter): StoreRequest | undefined {
-    const leader = this.#waiters.leaderOf(waiter);
-    return this.#requests.find((request) => request.waiter === leader && !request.acquirer.stopped);
+    const first = this.#waiters.firstInGroupOf(waiter);
+    return this.#requests.find((request) => request.waiter === first && !request.acquirer.stopped);
   }
 
   /**

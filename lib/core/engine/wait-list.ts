@@ -7,11 +7,12 @@ import type { Waiter } from './waiter.js';
  * The waiters of one key in one process, in the order of arrival.
  *
  * A *group* is what one grant of the store serves: readers with the same options that have no other mode between them,
- * or else a single waiter. The first waiter of a group is its *leader*. A group leaves the list with its grant, so a
+ * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant, so a
  * reader never joins a lease that is already held, which could starve a writer.
  */
 export class WaitList {
-  readonly #leaders = new Fifo<Waiter>();
+  /** The first waiter of each group. */
+  readonly #queue = new Fifo<Waiter>();
   /** The group of each reader that can share a lease. */
   readonly #groups = new Map<Waiter, Waiter[]>();
   #length = 0;
@@ -19,9 +20,9 @@ export class WaitList {
 
   constructor(private readonly limits: HandOffLimits) {}
 
-  /** The first leader. `behind` links it to the next. */
+  /** The first waiter. `behind` links it to the first waiter of the next group. */
   get head(): Waiter | undefined {
-    return this.#leaders.head;
+    return this.#queue.head;
   }
 
   get length(): number {
@@ -35,7 +36,7 @@ export class WaitList {
 
   push(waiter: Waiter): void {
     const group = this.#groupFor(waiter);
-    if (group === undefined || group.length === 0) this.#leaders.push(waiter);
+    if (group === undefined || group.length === 0) this.#queue.push(waiter);
     if (group !== undefined) {
       group.push(waiter);
       this.#groups.set(waiter, group);
@@ -47,18 +48,18 @@ export class WaitList {
   remove(waiter: Waiter): boolean {
     const group = this.#groups.get(waiter);
     if (group === undefined) {
-      if (!this.#leaders.remove(waiter)) return false;
+      if (!this.#queue.remove(waiter)) return false;
     } else {
       this.#groups.delete(waiter);
-      if (group[0] === waiter && group[1] !== undefined) this.#leaders.insertBehind(waiter, group[1]);
-      this.#leaders.remove(waiter);
+      if (group[0] === waiter && group[1] !== undefined) this.#queue.insertBehind(waiter, group[1]);
+      this.#queue.remove(waiter);
       group.splice(group.indexOf(waiter), 1);
     }
     this.#count(waiter, -1);
     return true;
   }
 
-  leaderOf(waiter: Waiter): Waiter {
+  firstInGroupOf(waiter: Waiter): Waiter {
     return this.#groups.get(waiter)?.[0] ?? waiter;
   }
 
@@ -67,19 +68,19 @@ export class WaitList {
     return this.#groups.get(waiter)?.slice() ?? [waiter];
   }
 
-  /** Returns a copy of the list, from the group of `first` on. */
-  toArray(first = this.head): Waiter[] {
+  /** Returns a copy of the list, from the group of `start` on. */
+  toArray(start = this.head): Waiter[] {
     const waiters: Waiter[] = [];
-    for (let leader = first; leader !== undefined; leader = leader.behind) waiters.push(...this.groupOf(leader));
+    for (let first = start; first !== undefined; first = first.behind) waiters.push(...this.groupOf(first));
     return waiters;
   }
 
   /** Returns the group that a new waiter joins, an empty one if it is the first, or `undefined` if it cannot share. */
   #groupFor({ request }: Waiter): Waiter[] | undefined {
     if (!canJoinGroup(request, 1, request, this.limits)) return undefined;
-    for (let leader = this.#leaders.tail; leader && limitOf(leader.request) === Infinity; leader = leader.before) {
-      const group = this.#groups.get(leader);
-      if (group !== undefined && canJoinGroup(leader.request, group.length, request, this.limits)) return group;
+    for (let first = this.#queue.tail; first && limitOf(first.request) === Infinity; first = first.before) {
+      const group = this.#groups.get(first);
+      if (group !== undefined && canJoinGroup(first.request, group.length, request, this.limits)) return group;
     }
     return [];
   }
