@@ -7,6 +7,7 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { kill } from '../../../lib/stores/coordination/zookeeper/node-zookeeper-client-internals.js';
 import { ownClient } from '../../../lib/stores/coordination/zookeeper/zookeeper-client.js';
 import { newOwner, take } from '../../support/stores/requests.js';
+import { connectedClient } from '../../support/stores/zookeeper-backend.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TICK_TIME, ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { block, until } from '../../support/time.js';
@@ -96,6 +97,38 @@ describe('a session', () => {
       expect(validUntil).toBeLessThanOrEqual(leaseDeadline(writes.at(-3) ?? -Infinity, SESSION));
       await until(() => hold.validUntil > validUntil);
     }
+  });
+
+  test('gives a distant server half a tick to report a write, counted from its confirmation', async () => {
+    const distant = await proxy();
+    const sessionTimeout = 6_000;
+    const own = await connectedClient(`127.0.0.1:${distant.port}`, { sessionTimeout });
+    cleanUps.push(() => own.close());
+    const writes: { sentAt: number; confirmedAt: number }[] = [];
+    const begin = own.transaction.bind(own);
+    own.transaction = () => {
+      const transaction = begin();
+      const commit = transaction.commit.bind(transaction);
+      transaction.commit = (done) => {
+        const sentAt = performance.now();
+        commit((...args) => {
+          writes.push({ sentAt, confirmedAt: performance.now() });
+          done(...args);
+        });
+      };
+      return transaction;
+    };
+    const hold = await take(await open({ client: own, root: newRoot() }), newKey());
+    // As long as the interval of the keep-alives.
+    distant.roundTrip = sessionTimeout / 6;
+    const slowSince = performance.now();
+
+    await until(() => hold.validUntil > leaseDeadline(slowSince, sessionTimeout));
+
+    const proven = writes.find(({ sentAt }) => leaseDeadline(sentAt, sessionTimeout) >= hold.validUntil)!;
+    const afterReport = writes.find(({ sentAt }) => sentAt >= proven.confirmedAt + TICK_TIME / 2)!;
+    expect(writes.filter(({ sentAt }) => sentAt >= afterReport.confirmedAt)).not.toEqual([]);
+    distant.roundTrip = 0;
   });
 
   test('continues on another server when the current one is silent', async () => {

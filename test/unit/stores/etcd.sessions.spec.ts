@@ -74,6 +74,15 @@ describe('the validity of a session', () => {
     expect(Math.floor(session.validUntil - start)).toBe(3_333 + 8_908);
   });
 
+  it('lasts although each round of keep-alives takes longer than their interval', async () => {
+    const etcd = new FakeEtcd();
+    const session = await sessionsOf(etcd, 5_000).get(10_000);
+    const { txn } = etcd.kv;
+    etcd.kv.txn = (...args) => elapse(4_000).then(() => txn(...args));
+    await elapse(40_000);
+    expect(session.alive).toBe(true);
+  });
+
   it('uses the granted ttl if it is longer than the requested one', async () => {
     const etcd = new FakeEtcd();
     etcd.ttl = 5;

@@ -132,9 +132,11 @@ export async function ownClients(
   stores += 1;
   const given = options['grpcOptions'] as { readonly callInvocationTransformer?: Transform } | undefined;
   const grpcOptions = {
-    // Detects a connection whose packets are dropped. etcd rejects pings that are less than 5 s apart.
-    'grpc.keepalive_time_ms': 10_000,
-    'grpc.keepalive_timeout_ms': 3_000,
+    // Detects a connection whose packets are dropped, even during a login, which the store's timeouts do not cancel.
+    // The sum is within the 20 s that remain of a default lease. etcd rejects pings that are less than 5 s apart.
+    'grpc.keepalive_time_ms': 6_000,
+    // This timer fires before a waiting reply is read, so it must outlast two turns of a busy event loop.
+    'grpc.keepalive_timeout_ms': 9_000,
     // etcd also rejects pings without a call in flight, so an idle connection cannot be kept alive.
     'grpc.client_idle_timeout_ms': IDLE_TIMEOUT_MS,
     'grpc.initial_reconnect_backoff_ms': 50,

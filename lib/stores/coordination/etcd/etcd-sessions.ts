@@ -244,6 +244,7 @@ export class EtcdSession extends LiveSession {
   }
 
   #keepAliveLater(delay = Math.min(this.ttl * KEEP_ALIVE_INTERVAL, MAX_KEEP_ALIVE_INTERVAL_MS)): void {
+    this.#timer?.cancel();
     this.#timer = systemClock.after(delay, () => void this.#round());
   }
 
@@ -252,10 +253,12 @@ export class EtcdSession extends LiveSession {
       this.end(new Error('the session was idle'));
       return;
     }
+    // Scheduled first, because a round takes several turns of the event loop, which can be seconds in a busy process.
+    this.#keepAliveLater();
     // A failed keep-alive is retried until the session expires.
     const confirmed = await this.#keepAlive().catch((error: unknown) => void (this.renewalError = error));
     if (this.ended) return;
-    this.#keepAliveLater(confirmed ? undefined : Math.min(this.ttl * RETRY_DELAY, MAX_RETRY_DELAY_MS));
+    if (!confirmed) this.#keepAliveLater(Math.min(this.ttl * RETRY_DELAY, MAX_RETRY_DELAY_MS));
     if (confirmed === undefined || this.states.size === 0 || this.#checking) return;
     this.#checking = true;
     // A failed check is repeated after the next keep-alive.

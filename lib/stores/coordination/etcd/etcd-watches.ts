@@ -1,4 +1,5 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { Deadline } from '../../../core/deadline.js';
 import { detailOf } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import type { EtcdEndpoints } from './etcd-client.js';
@@ -201,7 +202,7 @@ export class EtcdWatches {
     if (open === undefined) return;
     const sentAt = systemClock.now();
     open.stream.write({ progress_request: {} });
-    this.#timer = systemClock.after(this.settings.timeout, () => {
+    this.#timer = new Deadline(this.settings.timeout, () => {
       if (open.repliedAt >= sentAt) {
         this.#checkLater();
         return;

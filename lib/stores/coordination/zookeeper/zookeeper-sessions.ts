@@ -162,7 +162,7 @@ export class ZookeeperSession extends LiveSession {
  * which is the server that expires sessions. A keep-alive is therefore a write, and counts only once the leader must
  * know about it. Followers report their sessions twice per tick, on the same connection that carries writes. When a
  * write sent half a tick later is confirmed, the report has been sent; after one more write, it has been received. Each
- * round is thus two writes, and proves that the session was alive when the previous round sent its second write.
+ * round is thus two writes, and proves that the session was alive when the previous round began.
  */
 class SessionKeeper implements ConnectionListener {
   /** The current session, or the last one if it has ended. */
@@ -200,7 +200,7 @@ class SessionKeeper implements ConnectionListener {
     this.#unproven = since;
     this.#connections += 1;
     if (since > -Infinity) this.#extend(since);
-    this.#schedule(since > -Infinity ? this.#interval : 0, () => void this.#round());
+    this.#schedule(since > -Infinity ? this.#delayAfter(since) : 0, () => void this.#round());
   }
 
   ended(cause: LockError): void {
@@ -209,13 +209,17 @@ class SessionKeeper implements ConnectionListener {
     this.#changes.emit('change');
   }
 
-  /** The delay between the end of a round and the next one, in ms. */
-  get #interval(): number {
+  /**
+   * Returns the delay of the next round, in ms, when a request that was sent at `sentAt` has just been confirmed. The
+   * time for the report counts from now, because the server may have received the request only a moment ago.
+   */
+  #delayAfter(sentAt: number): number {
     // By default, a session lasts at least two ticks.
     const { sessionTimeout } = this.connection;
     const tick = this.settings.tickTime ?? Math.min(sessionTimeout / 2, DEFAULT_TICK_MS);
     const reported = tick * REPORT_DELAY_TICKS + 5;
-    return this.current?.alive ? Math.max(reported, sessionTimeout * KEEP_ALIVE_INTERVAL) : reported;
+    const due = sentAt + sessionTimeout * KEEP_ALIVE_INTERVAL - performance.now();
+    return this.current?.alive ? Math.max(reported, due) : reported;
   }
 
   async #round(): Promise<void> {
@@ -223,21 +227,23 @@ class SessionKeeper implements ConnectionListener {
     const number = this.#connections;
     const here = (): boolean => connection.connected && this.#connections === number;
     if (!here()) return;
+    const [previous, start] = [this.#unproven, performance.now()];
     try {
-      await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
-      const sent = performance.now();
       await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
-      if (this.#unproven > -Infinity) this.#extend(this.#unproven);
-      this.#unproven = sent;
+      this.#unproven = start;
+      // Not after the second write: each takes a turn of the event loop, which can be seconds in a busy process.
+      this.#schedule(this.#delayAfter(start), () => void this.#round());
+      await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
+      if (!here()) return;
+      if (previous > -Infinity) this.#extend(previous);
       if (this.current?.alive) this.listener.sessionAlive();
     } catch (error) {
       if (codeOf(error) === ZK.sessionExpired) connection.expire();
-      if (!here()) return;
-      connection.drop('the server did not reply');
+      // The rounds resume when the client has reconnected.
+      if (here()) connection.drop('the server did not reply');
     }
-    this.#schedule(this.#interval, () => void this.#round());
   }
 
   /** Monitors reconnection, and moves on from a server that accepts the socket but not the session. */
