@@ -66,6 +66,8 @@ const recordKeyOf = ({ operation, key }: CallIdentity): string =>
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
 
+const REFUSED = notReplayable('the record store did not accept its outcome, which may be too large');
+
 /** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Acquisition {
   readonly kind: 'acquired';
@@ -188,12 +190,18 @@ export class IdempotencyRuntime {
       },
       encode: (outcome) => this.encode(outcome, recordKey, callSite),
       record: async (content) => {
-        const recorded = await lease.complete(content, retain);
+        const substitute = this.codec.encode(REFUSED, recordKey);
+        const recorded = await lease.complete({ content, substitute, retain });
         const why = lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
         if (lease.lost)
           this.logger.warn(`${callSite}: the lease expired, so another call with the same key may have run too.${why}`);
         if (recorded === undefined)
           this.logger.error(`${callSite}: the record could not be stored, so a repeated call may run again.${why}`);
+        if (recorded === substitute)
+          this.logger.warn(
+            `${callSite}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
+              `Lower maxSize, or raise the store's limit.${why}`,
+          );
         return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, callSite);
       },
       release: () => lease.release(),

@@ -5,7 +5,22 @@ import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
+/** The number of consecutive refusals after which the substitute is written. */
+const MAX_REFUSALS = 5;
+/** A slower failure is probably a timeout, which congestion causes too. This is half the usual `commandTimeout`. */
+const REFUSAL_MS = 500;
+/** The fraction of `lockTtl` after which timeouts lead to the substitute too. It leaves time to retry that. */
+const SUBSTITUTE_AFTER = 3 / 4;
 const TAKEN_OVER = Symbol('taken over');
+
+/** What a call may write into its record. */
+interface Completion {
+  readonly content: string;
+  /** A small record without the outcome, for a store that refuses `content`. */
+  readonly substitute: string;
+  /** How long the record is kept, in ms. */
+  readonly retain: number;
+}
 
 /** The in-flight record of one call. It is renewed until it is completed or released. */
 export class RecordLease implements Activity {
@@ -34,16 +49,30 @@ export class RecordLease implements Activity {
    * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. If another call has taken
    * over, waits for it like a repeated call. Never rejects.
    *
+   * Content that is too large can fail in any way, even with a closed connection or a timeout. Unlike in an outage, the
+   * lease can then still be renewed. The substitute is written in that case, so that the call does not run again: soon
+   * if the store refuses the content at once, and otherwise near the end of the retries.
+   *
    * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
    */
-  async complete(content: string, retain: number): Promise<string | undefined> {
+  async complete(completion: Completion): Promise<string | undefined> {
     const { lockTtl, wait } = this.call;
+    const write = (content: string) =>
+      this.#tryComplete(content, completion).catch((error: unknown) => this.#onFailure('completion', error));
     const start = this.clock.now();
+    let refusals = 0;
+    let hasFailedAlone = false;
     for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
-      const recorded = await this.#tryComplete(content, retain).catch((error: unknown) =>
-        this.#onFailure('completion', error),
-      );
+      let recorded = await write(completion.content);
+      const isQuick = this.clock.now() - start - elapsed < REFUSAL_MS;
+      if (recorded === undefined && !this.#ended && (await this.#isStoreAvailable())) {
+        refusals = isQuick ? refusals + 1 : 0;
+        // One such failure proves nothing: an outage may have ended just after it.
+        const isLate = hasFailedAlone && elapsed >= lockTtl * SUBSTITUTE_AFTER;
+        hasFailedAlone = true;
+        if (refusals >= MAX_REFUSALS || isLate) recorded = await write(completion.substitute);
+      }
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
       if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
         this.end();
@@ -69,16 +98,31 @@ export class RecordLease implements Activity {
     this.onEnd();
   }
 
-  async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
+  async #tryComplete(content: string, completion: Completion): Promise<string | typeof TAKEN_OVER | undefined> {
     const { records, key } = this;
     const { owner, fingerprint, lockTtl } = this.call;
+    const { retain } = completion;
     if (await records.complete(key, owner, content, retain)) return content;
     // Either an earlier attempt succeeded and its reply was lost, or the lease has expired.
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
-    this.lost ||= found.state !== 'completed' || found.response !== content;
+    const isOwn = (response: unknown): boolean => response === completion.content || response === completion.substitute;
+    this.lost ||= found.state !== 'completed' || !isOwn(found.response);
     if (found.state === 'acquired') return (await records.complete(key, owner, content, retain)) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
     return found.fingerprint === fingerprint ? (found.response as string) : undefined;
+  }
+
+  /** Tests the store with a renewal, which writes to the same record. */
+  async #isStoreAvailable(): Promise<boolean> {
+    const { owner, lockTtl } = this.call;
+    const renew = (): Promise<boolean> =>
+      this.records.extend(this.key, owner, lockTtl).then(
+        () => true,
+        () => false,
+      );
+    const start = this.clock.now();
+    // The first one can get the connection that the server is closing after its refusal.
+    return (await renew()) || (this.clock.now() - start < REFUSAL_MS && renew());
   }
 
   #renewAfter(delay: number): void {

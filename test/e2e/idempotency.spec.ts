@@ -219,6 +219,86 @@ describe('IdempotencyService', () => {
     expect(await Promise.all(calls)).toEqual(['first', 'first']);
   });
 
+  describe('with a store that refuses large records', () => {
+    const LARGE = 'x'.repeat(10_000);
+    const NOT_REPLAYABLE = { code: 'IDEMPOTENCY_NOT_REPLAYABLE', detail: expect.stringContaining('too large') };
+
+    /** @param delay how long the store takes to refuse a record, in ms */
+    function limitedRecords(delay = 0) {
+      const records = memoryRecords();
+      const write = records.complete.bind(records);
+      const complete = jest.spyOn(records, 'complete').mockImplementation(async (key, owner, content, retain) => {
+        if (String(content).length < LARGE.length) return write(key, owner, content, retain);
+        await elapse(delay);
+        throw new Error('connection lost');
+      });
+      return { records, complete };
+    }
+
+    it.each([
+      { delay: 0, lockTtl: 20_000, within: 1_000 },
+      { delay: 1_000, lockTtl: 3_000, within: 5_000 },
+      { delay: 5_000, lockTtl: 3_000, within: 11_000 },
+    ])('records that the call has run, if a refusal takes $delay ms', async ({ delay, lockTtl, within }) => {
+      using warn = jest.spyOn(Logger.prototype, 'warn');
+      const { records, complete } = limitedRecords(delay);
+      const [one, other] = [await service({ records, lockTtl }), await service({ records })];
+      const start = performance.now();
+
+      const calls = await Promise.allSettled([one.run('k', () => LARGE), other.run('k', () => 'again')]);
+
+      expect(calls).toMatchObject([{ value: LARGE }, { reason: NOT_REPLAYABLE }]);
+      expect(performance.now() - start).toBeLessThan(within);
+      expect(complete.mock.calls.length).toBeLessThanOrEqual(6);
+      expect(warn).toHaveBeenLastCalledWith(expect.stringMatching(/did not accept a record of \d+ bytes.*maxSize/));
+    });
+
+    it('writes the full record after timeouts, which congestion causes too', async () => {
+      const { records, complete } = limitedRecords(1_000);
+      const idempotency = await service({ records });
+      const first = idempotency.run('k', () => LARGE);
+      await elapse(14_000);
+      complete.mockRestore();
+      await first;
+
+      expect(await idempotency.run('k', () => 'again')).toBe(LARGE);
+    });
+
+    it('does not take its own small record for that of another call, if the reply was lost', async () => {
+      using warn = jest.spyOn(Logger.prototype, 'warn');
+      const records = memoryRecords();
+      const write = records.complete.bind(records);
+      let isWritten = false;
+      jest.spyOn(records, 'complete').mockImplementation(async (key, owner, content, retain) => {
+        if (isWritten) return false;
+        if (String(content).length < LARGE.length) isWritten = await write(key, owner, content, retain);
+        throw new Error('connection lost');
+      });
+
+      expect(await (await service({ records })).run('k', () => LARGE)).toBe(LARGE);
+
+      expect(warn).not.toHaveBeenCalledWith(expect.stringContaining('the lease expired'));
+    });
+  });
+
+  it('writes the full record after an outage, whenever that ends', async () => {
+    for (let outage = 1; outage < 20_000; outage = Math.ceil(outage * 1.2)) {
+      const records = memoryRecords();
+      const end = performance.now() + outage;
+      // A request takes a while, and fails if it was sent during the outage.
+      for (const method of ['complete', 'extend'] as const) {
+        const send = records[method].bind(records) as (...args: unknown[]) => Promise<boolean>;
+        records[method] = (...args: unknown[]) =>
+          elapse(200, performance.now() < end).then((fails) =>
+            fails ? Promise.reject(new Error('down')) : send(...args),
+          );
+      }
+      const idempotency = await service({ records });
+      await idempotency.run('k', () => 'first');
+      expect(await idempotency.run('k', () => 'again')).toBe('first');
+    }
+  });
+
   it('escapes control characters of keys, errors and records in the log', async () => {
     using warn = jest.spyOn(Logger.prototype, 'warn');
     using error = jest.spyOn(Logger.prototype, 'error');

@@ -61,6 +61,8 @@ const setUp: Record<Dialect, () => Promise<void>> = {
       'DROP DATABASE IF EXISTS docs',
       'CREATE DATABASE docs',
       'USE docs',
+      // Some administrators and tools set this.
+      'SET sql_safe_updates = ON',
       ...mysqlSchema({ feature: 'transaction' }),
       ...mysqlSchema({ feature: 'once' }),
     ])
