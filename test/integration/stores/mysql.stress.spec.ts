@@ -18,6 +18,7 @@ import {
   expectCleanShutdown,
   expectExitDuringStall,
   expectNoHarm,
+  expectRenewalAfterDriverTimeout,
   expectShutdownDuringStall,
   lockCalls,
   recordCalls,
@@ -211,6 +212,13 @@ it('keeps connections for other keys while many rows are locked', async () => {
     // Not sessions(): the process list may still show a statement after its reply has arrived.
     () => blockedSessions(admin),
   );
+});
+
+it("does not fail a renewal because mysql2's connectTimeout has ended an attempt", async () => {
+  const proxy = await slowProxy();
+  const options = { uri: urlOf(proxy.port), connectTimeout: 1_000 };
+
+  await expectRenewalAfterDriverTimeout(mysqlStore({ ...TIMEOUTS, connection: options, table: newTable() }), proxy);
 });
 
 it('shuts down while the server does not reply', async () => {

@@ -295,7 +295,7 @@ describe('half-open pooled connections', () => {
   });
 
   test.each(['own', 'supplied'])('do not use up its %s pool if they never finish connecting', async (source) => {
-    const config = { connectionString: cluster.url, max: 1, idleTimeoutMillis: 1 };
+    const config = { connectionString: cluster.url, max: 1 };
     const options = source === 'own' ? { connection: config } : { pool: userPool(config), maxConnections: 1 };
     const store = await open({ ...options, table: newName(), connectTimeout: 4_000 });
     const replies = (): Promise<boolean> =>
@@ -303,15 +303,14 @@ describe('half-open pooled connections', () => {
         () => true,
         () => false,
       );
-    await until(() => cluster.proxy.connections === 0);
     const { accepted } = cluster.proxy;
+    cluster.proxy.cut({ refuse: false });
     cluster.proxy.blackHole();
-    const stuck = Promise.all([replies(), replies()]);
+    const recovered = Promise.all([until(replies, 30_000), until(replies, 30_000)]);
     await until(() => cluster.proxy.accepted > accepted);
     cluster.proxy.halfOpen();
     cluster.proxy.heal();
-    await stuck;
-    await until(replies, 30_000);
+    await recovered;
   });
 });
 

@@ -1,11 +1,16 @@
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, expect, test } from '@jest/globals';
+import { promisify } from 'node:util';
+import { afterAll, describe, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
+import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
+import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
 import { TIMEOUTS, untilQueued } from './sql-fixture.js';
@@ -96,6 +101,88 @@ async function endingProxy(): Promise<{ readonly url: string; ended: () => numbe
   url.port = String((proxy.address() as AddressInfo).port);
   return { url: url.href, ended: () => ended };
 }
+
+describe.each(['connection', 'pool'])('the last idle connection of a store with the option %s', (source) => {
+  /** Returns a store whose idle timeout has passed. */
+  async function idleEngine(): Promise<{ locks: TestEngine; proxy: TcpProxy }> {
+    const proxy = await TcpProxy.start(server.port);
+    cleanUps.push(() => proxy.stop());
+    const config = { connectionString: server.url.replace(`:${server.port}`, `:${proxy.port}`), idleTimeoutMillis: 20 };
+    const options = source === 'pool' ? { pool: new pg.Pool(config) } : { connection: config };
+    const locks = await engine({ ...options, commandTimeout: '2s' });
+    await until(() => proxy.connections <= 1);
+    await sleep(100);
+    return { locks, proxy };
+  }
+
+  test('stays open, because a login can take too long in a busy process', async () => {
+    const { proxy } = await idleEngine();
+
+    expect(proxy.connections).toBe(1);
+  });
+
+  test('is replaced within the wait of a call, if the network has dropped it', async () => {
+    const { locks, proxy } = await idleEngine();
+    proxy.halfOpen();
+
+    expect(await (await locks.acquire('key', { wait: 20_000 })).release()).toBe(true);
+  });
+
+  test('keeps the process alive only until its idle timeout', async () => {
+    const script = `
+      import pg from 'pg';
+      import { createLockService } from './lib/index.ts';
+      import { postgresStore } from './lib/stores/sql/postgres/index.ts';
+      const connection = { connectionString: '${server.url}', idleTimeoutMillis: 2_000 };
+      const store = postgresStore(${source === 'pool' ? '{ pool: new pg.Pool(connection) }' : '{ connection }'});
+      const locks = await createLockService({ store, logger: false });
+      const work = () => new Promise((resolve) => setTimeout(resolve, 100, 'has run').unref());
+      console.log(await locks.withLock('key', { wait: '20s' }, work));`;
+    const args = ['--import', 'tsx', '--input-type=module', '-e', script];
+
+    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 40_000 });
+
+    expect(stdout).toBe('has run\n');
+  });
+});
+
+test('a waiter does not cost the store its only connection while logins time out', async () => {
+  let logins = 0;
+  // After the first, each is like a login that queues on the thread pool.
+  const onConnect = () => logins++ > 0 && sleep(3_000).then(() => Promise.reject(new Error('too late')));
+  const connection = { connectionString: server.url, onConnect };
+  const [locks, other] = [await engine({ connection, connectTimeout: '2s', commandTimeout: '1s' }), await engine()];
+  const held = await other.acquire('contended');
+
+  await expect(locks.acquire('contended', { wait: 3_000 })).rejects.toThrow();
+
+  expect(await (await locks.acquire('free', { wait: 10_000 })).release()).toBe(true);
+  await held.release();
+});
+
+test('a session is terminated by its literal pid and without parameters, which Pgpool-II requires', async () => {
+  const pool = new pg.Pool({ connectionString: server.url });
+  const sent: { text: string; values: unknown[] }[] = [];
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client) as (...args: unknown[]) => unknown;
+    client.query = ((config: (typeof sent)[number], done: unknown) => {
+      if (config.text.includes('pg_terminate_backend')) sent.push(config);
+      return query(config, done);
+    }) as typeof client.query;
+  });
+  const clients = new PostgresClientPool(readPostgresOptions({ ...TIMEOUTS, pool }));
+  cleanUps.push(() => clients.close());
+  const connections = [await clients.connect(20_000), await clients.connect(20_000)];
+
+  await Promise.allSettled(connections.map((connection) => connection.query('SELECT pg_sleep(60)', [], 100)));
+  await clients.terminated();
+
+  const pids = connections.map(({ session }) => session?.id);
+  const literals = sent.map(({ text }) => Number(/pg_terminate_backend\((\d+)\)/.exec(text)?.[1]));
+  expect(new Set(literals)).toEqual(new Set(pids));
+  expect(sent.flatMap(({ values }) => values)).toEqual([]);
+  expect(await server.query('SELECT pid FROM pg_stat_activity WHERE pid = ANY ($1)', [pids])).toEqual([]);
+});
 
 test('a session that the server terminates right after connecting does not crash the process', async () => {
   const { url, ended } = await endingProxy();

@@ -3,6 +3,8 @@ import pg from 'pg';
 import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
+import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
@@ -19,6 +21,7 @@ import {
   expectCleanShutdown,
   expectExitDuringStall,
   expectNoHarm,
+  expectRenewalAfterDriverTimeout,
   expectShutdownDuringStall,
   lockCalls,
   recordCalls,
@@ -276,6 +279,27 @@ it('keeps connections for other keys while many rows are locked', async () => {
   const table = newTable();
   const store = postgresStore({ connection, table, maxConnections: 5 });
   await expectBlockedRowsApart(store, () => block(`SELECT * FROM ${table} FOR UPDATE`), waiting);
+});
+
+it("does not fail a renewal because pg's connectionTimeoutMillis has ended an attempt", async () => {
+  const proxy = await startProxy();
+  const options = { connectionString: urlOf(proxy.port), connectionTimeoutMillis: 1_000 };
+
+  await expectRenewalAfterDriverTimeout(postgresStore({ ...TIMEOUTS, connection: options, table: newTable() }), proxy);
+});
+
+it("does not fail a caller because pg's query_timeout has ended the statement of another", async () => {
+  const options = { connectionString: connection, query_timeout: 1_000, max: 1 };
+  const pool = new PostgresClientPool(readPostgresOptions({ ...TIMEOUTS, connection: options }));
+  ends.push(() => pool.close());
+  const call = async (text: string): Promise<unknown> => {
+    const lent = await pool.connect(20_000);
+    return lent.query(text, [], 20_000).finally(() => lent.release());
+  };
+
+  const outcomes = await Promise.allSettled([call('SELECT pg_sleep(60)'), call('SELECT 1')]);
+
+  expect(outcomes).toMatchObject([{ reason: { message: 'Query read timeout' } }, { status: 'fulfilled' }]);
 });
 
 it('shuts down while the server does not reply', async () => {

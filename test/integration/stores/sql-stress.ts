@@ -7,6 +7,7 @@ import { ownerToken } from '../../../lib/core/engine/owner-token.js';
 import { detailOf } from '../../../lib/core/errors/index.js';
 import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { failureOf } from '../../support/failure.js';
 import { take } from '../../support/stores/requests.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
@@ -138,6 +139,23 @@ export async function expectShutdownDuringStall(store: LockStore, proxy: TcpProx
   } finally {
     proxy.cut();
   }
+}
+
+/** Expects that a renewal waits for the next attempt to connect when the driver's own, short timeout has ended one. */
+export async function expectRenewalAfterDriverTimeout(store: LockStore, proxy: TcpProxy): Promise<void> {
+  await engineOn(store);
+  const hold = await take(store, ownerToken());
+  proxy.cut({ refuse: false });
+  proxy.blackHole();
+  // The first calls may get a connection whose end the store has not noticed yet.
+  await until(async () => /timeout expired|ETIMEDOUT/.test(detailOf(await failureOf(store.inspect('key')))));
+  const { accepted } = proxy;
+
+  const renewal = store.renew?.([{ hold, ttl: 60_000 }]).catch(detailOf);
+  await Promise.race([renewal, until(() => proxy.accepted > accepted + 1)]);
+  proxy.heal();
+
+  expect(await renewal).toEqual(['renewed']);
 }
 
 /** Expects that a process exits by itself after it has closed its store, while the server is paused. */

@@ -45,6 +45,11 @@ export function isSocketError(error: unknown): boolean {
   return (Object(error) as { fatal?: unknown }).fatal === true;
 }
 
+/** Whether the store, mysql2 (`connectTimeout`) or the socket has given up waiting for the server. */
+export function isTimeout(error: unknown): boolean {
+  return error instanceof LockStoreError || (Object(error) as { code?: unknown }).code === 'ETIMEDOUT';
+}
+
 export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
 }

@@ -5,7 +5,7 @@ import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';
 import { MysqlConnection } from './mysql-connection.js';
 import { ownPool, type CallbackPool, type MysqlClient } from './mysql-driver.js';
-import { errorNumber, isReadOnly } from './mysql-errors.js';
+import { errorNumber, isReadOnly, isTimeout } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
 import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.js';
 
@@ -19,6 +19,7 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
   /** The statements worth preparing: those that run for every lock, and have a fixed number of parameters. */
   readonly prepared = new Set<string>();
   protected readonly isReadOnlyError = isReadOnly;
+  protected readonly isTimeout = isTimeout;
   protected readonly identify = identifySession;
   protected readonly terminate = terminateSessions;
   protected readonly socketOf = socketOf;

@@ -4,7 +4,7 @@ import { Deadline, within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { inBackground } from '../../../utils/async-context.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
-import { ConnectAttempts, OVERDUE_MS } from './connect-attempts.js';
+import { ConnectAttempts } from './connect-attempts.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
 import { connectListeners, type ConnectHooks } from './pool-template.js';
 import {
@@ -122,6 +122,8 @@ export abstract class ClientPool<
   protected abstract idleCount(pool: Pool): number;
   /** Whether an error of the driver says that the server, or the session, is read-only. */
   protected abstract isReadOnlyError(error: unknown): boolean;
+  /** Whether an error is a timeout: the store's own, which is a `LockStoreError`, the driver's, or the socket's. */
+  protected abstract isTimeout(error: unknown): boolean;
   /**
    * Asks the server for the identity of a new client's session. Returns `undefined` unless the client got the same id
    * in its handshake: behind a pooler, the session may serve another client by the time that it would be terminated.
@@ -261,19 +263,20 @@ export abstract class ClientPool<
     // A login must not extend the timeout of the waiting callers, because the server may still block their statements.
     const onReleased = (): void => this.#slots.free(priority, false, connection !== undefined);
     const queuedTimeout = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
-    const endAttempt = this.#attempts.start(queuedTimeout + OVERDUE_MS);
+    this.#attempts.onStart();
     try {
       connection = await this.#checkOut({ ...this.#lender(priority), onReleased }, connectTimeout);
       const timeout = Math.max(end - performance.now(), commandTimeout, queuedTimeout);
       if (!connection.isIdentified) await this.#prepare(connection, timeout);
     } catch (error) {
-      if (connection && isTimeout(error)) this.#abandoned += 1;
+      if (connection && this.isTimeout(error)) this.#abandoned += 1;
       this.#failWaiters(error);
     }
-    endAttempt();
+    this.#attempts.onEnd();
     if (connection?.isEnded === false) {
       this.#abandoned = 0;
       if (this.#slots.demand > 0) this.#untried.add(connection.client);
+      else this.#attempts.reset();
       connection.release();
     } else {
       this.#attempts.onFailure();
@@ -290,7 +293,7 @@ export abstract class ClientPool<
    */
   #failWaiters(error: unknown): void {
     for (const connection of this.#lent) if (connection.isBusy) return;
-    this.#slots.rejectWaiters(error, isTimeout(error) ? 'renewal' : undefined);
+    this.#slots.rejectWaiters(error, this.isTimeout(error) ? 'renewal' : undefined);
   }
 
   /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
@@ -333,7 +336,7 @@ export abstract class ClientPool<
       onFailure: (cause) => {
         this.#lent.delete(connection);
         // A statement can time out on one locked row, which says nothing about the other callers.
-        if (isFirstUse && !isTimeout(cause)) this.#failWaiters(cause);
+        if (isFirstUse && !this.isTimeout(cause)) this.#failWaiters(cause);
         lender.onFailure(cause);
       },
       onReleased: (hasReplied) => {
@@ -382,7 +385,7 @@ export abstract class ClientPool<
     } catch (error) {
       if (connection.isEnded) {
         // After a broken socket, the callers wait for another connection.
-        if (isTimeout(error)) throw error;
+        if (this.isTimeout(error)) throw error;
         return;
       }
       // Tells a proxy that only lacks this statement from a pooler that has lost its server, and fails every one.
@@ -461,9 +464,4 @@ export abstract class ClientPool<
   #closedError(): LockStoreError {
     return new LockStoreError(`the connections to ${this.address} were closed`, { retryable: false });
   }
-}
-
-/** Tells a timeout from the other failures of a connection, which are errors of the driver. */
-function isTimeout(error: unknown): boolean {
-  return error instanceof LockStoreError;
 }

@@ -7,17 +7,11 @@ const BACKOFF = { initial: 25, max: 500 };
 const SKIP_INTERVAL_MS = 1_000;
 
 /**
- * How long an attempt holds up the next. It exceeds the default `connectTimeout`. With a longer one, an attempt that
- * has reached a dead server would otherwise delay the recovery by as much.
- */
-export const OVERDUE_MS = 4_500;
-
-/**
  * Decides when a pool may start an attempt to connect. An abandoned connection still costs the server something: MySQL
  * counts it against `max_connect_errors`, and PgBouncer against `max_client_conn`.
  *
  * An attempt runs beside another only if the server has replied since the last one started, so a silent server gets one
- * at a time. After a failure, attempts run one at a time and back off, until a new connection has served a caller.
+ * at a time. After a failure, attempts run one at a time and back off, until a new connection works.
  */
 export class ConnectAttempts {
   #inFlight = 0;
@@ -30,7 +24,6 @@ export class ConnectAttempts {
   /** @param onMayStart called when the passing of time allows the next attempt */
   constructor(private readonly onMayStart: () => void) {}
 
-  /** The number of attempts that have neither ended nor become overdue. */
   get inFlight(): number {
     return this.#inFlight;
   }
@@ -44,23 +37,7 @@ export class ConnectAttempts {
     return this.#pause === undefined && (this.#inFlight === 0 || (this.#hasReplied && !this.isFailing));
   }
 
-  /**
-   * Starts an attempt, and returns the function that ends it.
-   *
-   * @param overdueAfter the time in ms after which it counts as failed, although it may still succeed
-   */
-  start(overdueAfter: number): () => void {
-    let isCounted = true;
-    const end = (): void => {
-      overdue.cancel();
-      if (isCounted) this.#inFlight -= 1;
-      isCounted = false;
-    };
-    const overdue = systemClock.after(overdueAfter, () => {
-      end();
-      this.onFailure();
-      this.onMayStart();
-    });
+  onStart(): void {
     this.#inFlight += 1;
     this.#hasReplied = false;
     if (this.#retries !== undefined) {
@@ -70,7 +47,10 @@ export class ConnectAttempts {
         this.onMayStart();
       });
     }
-    return end;
+  }
+
+  onEnd(): void {
+    this.#inFlight -= 1;
   }
 
   /** Records a reply on any connection. */

@@ -1,9 +1,10 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { connectListeners, driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
-import { internalsOf, isClient, TESTED_VERSIONS, type PoolInternals } from './pg-internals.js';
+import { internalsOf, isClient, socketOf, TESTED_VERSIONS, type PoolInternals } from './pg-internals.js';
 
 /** A `Pool` of pg 8. */
 export interface PostgresPool {
@@ -42,7 +43,8 @@ export type PostgresStream = Duplex & Pick<Socket, 'connect'> & Partial<Pick<Soc
 export interface CallbackPool {
   readonly idleCount: number;
   readonly waitingCount: number;
-  on(event: 'connect' | 'error', listener: (client: PostgresClient) => void): unknown;
+  on(event: 'connect' | 'acquire' | 'error', listener: (client: PostgresClient) => void): unknown;
+  on(event: 'release', listener: (error: unknown, client: PostgresClient) => void): unknown;
   /** Checks out a client. `done` is called in the same tick in which the pool removes its own error listener. */
   connect(done: (error: Error | undefined, client?: PostgresClient) => void): unknown;
   end(): Promise<void>;
@@ -63,6 +65,9 @@ type OnClient = (client: PostgresClient) => void;
 interface Pg extends Pick<PoolInternals, 'Client'> {
   readonly Pool: new (config: PostgresConfig) => CallbackPool;
 }
+
+/** The default of pg's `idleTimeoutMillis`. */
+const DEFAULT_IDLE_TIMEOUT_MS = 10_000;
 
 const installed = optionalPackage(
   'pg',
@@ -117,11 +122,11 @@ export async function ownPool(
 /** Creates a pool with the classes and the settings of the application's pool, which has passed {@link poolProblem}. */
 export function poolLike(
   template: PostgresPool,
-  { max, connectionTimeoutMillis }: PostgresConfig,
+  { max, min, connectionTimeoutMillis }: PostgresConfig,
   onClient: OnClient,
 ): CallbackPool {
   const { options, Client } = internalsOf(template) as PoolInternals;
-  const config = { ...options, max, min: 0, Client, connectionTimeoutMillis };
+  const config = { ...options, max, min, Client, connectionTimeoutMillis };
   return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options, onClient);
 }
 
@@ -147,5 +152,21 @@ function createPool(
       onClient(this as object as PostgresClient);
     }
   }
-  return new classes.Pool({ ...poolOptions, Client: TimedClient });
+  const pool = new classes.Pool({ ...poolOptions, Client: TimedClient });
+  const { idleTimeoutMillis = DEFAULT_IDLE_TIMEOUT_MS } = poolOptions;
+  if (idleTimeoutMillis) unrefWhenIdle(pool, Number(idleTimeoutMillis));
+  return pool;
+}
+
+/**
+ * Lets the process exit once a connection has been idle for `timeout` ms, although `min` keeps it open. The pool
+ * references it again at its next checkout. With pg's `allowExitOnIdle`, a process would exit between two renewals.
+ */
+function unrefWhenIdle(pool: CallbackPool, timeout: number): void {
+  const timers = new WeakMap<PostgresClient, Timer>();
+  pool.on('release', (_, client) => {
+    const unref = (): unknown => socketOf(client)?.unref?.();
+    timers.set(client, systemClock.after(timeout, unref));
+  });
+  pool.on('acquire', (client) => timers.get(client)?.cancel());
 }

@@ -14,6 +14,9 @@ const REASONS_BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
   [/^The server does not support SSL|^unsupported startup parameter/, 'an option was refused'],
 ];
 
+/** The errors of pg for `connectionTimeoutMillis` and `query_timeout`. They have no code. */
+const TIMEOUT_MESSAGES: readonly unknown[] = ['timeout expired', 'Query read timeout'];
+
 /** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code;
@@ -23,6 +26,12 @@ function sqlState(error: unknown): string | undefined {
 /** Whether an error came from the socket or the client, and not from the server, whose errors have a severity. */
 export function isSocketError(error: unknown): boolean {
   return (Object(error) as { severity?: unknown }).severity === undefined;
+}
+
+/** Whether the store, pg or the socket has given up waiting for the server. */
+export function isTimeout(error: unknown): boolean {
+  const { code, message } = Object(error) as { code?: unknown; message?: unknown };
+  return error instanceof LockStoreError || code === 'ETIMEDOUT' || TIMEOUT_MESSAGES.includes(message);
 }
 
 /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */

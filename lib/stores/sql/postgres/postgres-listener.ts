@@ -71,8 +71,12 @@ export class PostgresListener implements SqlListener {
 
   async #listen(): Promise<void> {
     const { connectTimeout, commandTimeout, channel } = this.settings;
+    let other: PostgresConnection | undefined;
     try {
-      const connection = await this.pool.connect(connectTimeout);
+      // The listener needs a second connection, and must not use up the pool's only one if a login is slow. It waits
+      // briefly; the login continues, and its connection is there for the next attempt.
+      other = await this.pool.connect(connectTimeout);
+      const connection = await this.pool.connect(commandTimeout);
       if (this.#closed) {
         connection.release();
         return;
@@ -84,14 +88,16 @@ export class PostgresListener implements SqlListener {
         connection.receiveNotifications((payload) => (payload === probe ? resolve() : this.onNotification?.(payload)));
       });
       await connection.verifyPrimary(commandTimeout);
-      if (!connection.isDirect && (await this.#sharesSessions(connection))) {
+      if (!connection.isDirect && (await this.#sharesSessions(connection, other))) {
         // LISTEN would remain in a session that serves other clients, and UNLISTEN could not find it again.
         connection.release();
         this.close();
         return;
       }
       await connection.query(`LISTEN "${channel}"`, [], commandTimeout);
-      await this.#sendProbe(probe);
+      await other.verifyPrimary(commandTimeout);
+      await other.query('SELECT pg_notify($1, $2)', [channel, probe], commandTimeout);
+      other.release();
       const arrives = await within(echoed, commandTimeout, 'a test notification').then(
         () => true,
         () => false,
@@ -111,6 +117,8 @@ export class PostgresListener implements SqlListener {
       this.#failures += 1;
       if (this.#failures === FAILURES_TO_REPORT) this.#report(error);
       this.#reconnectAfter(backoff(this.#failures, BACKOFF));
+    } finally {
+      other?.release();
     }
   }
 
@@ -126,36 +134,19 @@ export class PostgresListener implements SqlListener {
    * Detects a transaction pooler without changing any session. One that prefers its most recent session gives it to two
    * connections, and one that rotates its sessions gives two of them to one connection.
    */
-  async #sharesSessions(connection: PostgresConnection): Promise<boolean> {
-    const { connectTimeout, commandTimeout } = this.settings;
+  async #sharesSessions(connection: PostgresConnection, other: PostgresConnection): Promise<boolean> {
+    const { commandTimeout } = this.settings;
     const pidOf = async (each: PostgresConnection): Promise<number> => {
       const { rows } = await each.query('SELECT pg_backend_pid()::text AS pid', [], commandTimeout);
       return readNumber(rows[0]?.['pid'], 'pid');
     };
-    const other = await this.pool.connect(connectTimeout);
-    try {
-      const own = await pidOf(connection);
-      for (let round = 0; round < SESSION_CHECK_ROUNDS; round += 1) {
-        // Not in strict alternation, which would match the rotation of two sessions.
-        const pids = [await pidOf(other), await pidOf(connection), await pidOf(connection)];
-        if (pids[0] === own || pids[1] !== own || pids[2] !== own) return true;
-      }
-      return false;
-    } finally {
-      other.release();
+    const own = await pidOf(connection);
+    for (let round = 0; round < SESSION_CHECK_ROUNDS; round += 1) {
+      // Not in strict alternation, which would match the rotation of two sessions.
+      const pids = [await pidOf(other), await pidOf(connection), await pidOf(connection)];
+      if (pids[0] === own || pids[1] !== own || pids[2] !== own) return true;
     }
-  }
-
-  /** Sends a test notification from another connection. */
-  async #sendProbe(probe: string): Promise<void> {
-    const { connectTimeout, commandTimeout, channel } = this.settings;
-    const other = await this.pool.connect(connectTimeout);
-    try {
-      await other.verifyPrimary(commandTimeout);
-      await other.query('SELECT pg_notify($1, $2)', [channel, probe], commandTimeout);
-    } finally {
-      other.release();
-    }
+    return false;
   }
 
   /** Verifies the connection periodically: a dead connection or a demoted primary is otherwise just silent. */

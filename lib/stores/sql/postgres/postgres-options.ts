@@ -109,8 +109,14 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
     ...settings
   } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const poolSize = poolSizeOf({ pool, config, maxConnections }, 'max', callSite);
-  // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
-  const limits = { max: poolSize, min: 0, connectionTimeoutMillis: settings.connectTimeout + 100 };
+  const limits = {
+    max: poolSize,
+    // One connection stays open, because a busy process may not manage a login in time: it takes several turns of the
+    // event loop, and SCRAM queues on libuv's thread pool.
+    min: 1,
+    // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
+    connectionTimeoutMillis: settings.connectTimeout + 100,
+  };
   const own = { ...pool?.settings, ...limits, ...config };
   const source = { config: own, template: pool?.pool, onConnect: pool?.onConnect };
   const clientOptions = clientOptionsOf(source);

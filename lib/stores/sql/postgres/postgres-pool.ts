@@ -1,4 +1,4 @@
-import { readNumber, readText, unlessNull } from '../../../sql/results.js';
+import { readBigint, readNumber, unlessNull } from '../../../sql/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
 import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';
@@ -12,14 +12,15 @@ import {
   type PostgresClient,
   type PostgresSource,
 } from './postgres-driver.js';
-import { isReadOnly } from './postgres-errors.js';
+import { isReadOnly, isTimeout } from './postgres-errors.js';
 
-/** The start of a session in seconds since 1970, which tells it from a later one with the same pid. */
-const SESSION_START = 'extract(epoch FROM backend_start)::text';
+/** The start of a session in microseconds since 1970, which tells it from a later one with the same pid. */
+const SESSION_START = '(extract(epoch FROM backend_start) * 1000000)::bigint';
 
 /** Checks connections out of the store's pg pool. */
 export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient, PostgresConnection> {
   protected readonly isReadOnlyError = isReadOnly;
+  protected readonly isTimeout = isTimeout;
   protected readonly terminate = terminateSessions;
   protected readonly socketOf = socketOf;
   /** The clients whose session has the pid from their handshake. A pooler makes that pid up. */
@@ -71,15 +72,15 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
 
   protected async identify(run: RunSql, client: PostgresClient): Promise<SessionId | undefined> {
     const { rows } = await run(
-      `SELECT pid::text, ${SESSION_START} AS start FROM pg_stat_get_activity(pg_backend_pid())`,
+      `SELECT pid::text, ${SESSION_START}::text AS start FROM pg_stat_get_activity(pg_backend_pid())`,
       [],
     );
     const id = readNumber(rows[0]?.['pid'], 'pid');
     if (id !== backendKeyOf(client).processID) return undefined;
     this.#direct.add(client);
     // The start is NULL after SET ROLE, and such a role cannot terminate the session either.
-    const epoch = unlessNull(rows[0]?.['start'], 'start', readText);
-    return epoch === undefined ? undefined : { id, epoch };
+    const start = unlessNull(rows[0]?.['start'], 'start', readBigint);
+    return start === undefined ? undefined : { id, epoch: String(start) };
   }
 
   protected idleCount({ idleCount, waitingCount }: CallbackPool): number {
@@ -88,13 +89,21 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
   }
 }
 
-/** Terminates sessions, and returns those that still existed. */
+/**
+ * Terminates sessions, and returns those that still existed.
+ *
+ * Pgpool-II recognizes the call only with a literal pid, in a statement without parameters. It takes any other
+ * termination for a shutdown of the server, and detaches that server for all its clients.
+ */
 async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): Promise<SessionId[]> {
-  const { rows } = await run(
-    `SELECT pid::text, pg_terminate_backend(pid)::text FROM pg_stat_activity
-    WHERE (pid, ${SESSION_START}) IN (SELECT * FROM unnest($1::int[], $2::text[]))`,
-    [sessions.map(({ id }) => id), sessions.map(({ epoch }) => epoch)],
-  );
-  const found = rows.map((row) => readNumber(row['pid'], 'pid'));
-  return sessions.filter(({ id }) => found.includes(id));
+  const found: SessionId[] = [];
+  for (const session of sessions) {
+    const { rows } = await run(
+      `SELECT pg_terminate_backend(${session.id})::text FROM pg_stat_activity
+      WHERE pid = ${session.id} AND ${SESSION_START} = ${session.epoch}`,
+      [],
+    );
+    if (rows.length > 0) found.push(session);
+  }
+  return found;
 }
