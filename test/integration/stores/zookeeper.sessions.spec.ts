@@ -99,9 +99,9 @@ describe('a session', () => {
     }
   });
 
-  test('gives a distant server half a tick to report a write, counted from its confirmation', async () => {
+  test('lasts although its writes are slow, and still gives the server half a tick to report each', async () => {
     const distant = await proxy();
-    const sessionTimeout = 6_000;
+    const sessionTimeout = 10_000;
     const own = await connectedClient(`127.0.0.1:${distant.port}`, { sessionTimeout });
     cleanUps.push(() => own.close());
     const writes: { sentAt: number; confirmedAt: number }[] = [];
@@ -123,8 +123,9 @@ describe('a session', () => {
     distant.roundTrip = sessionTimeout / 6;
     const slowSince = performance.now();
 
-    await until(() => hold.validUntil > leaseDeadline(slowSince, sessionTimeout));
+    await until(() => hold.validUntil > slowSince + 1.5 * sessionTimeout || hold.validUntil === -Infinity, 40_000);
 
+    expect(hold.validUntil).toBeGreaterThan(performance.now());
     const proven = writes.find(({ sentAt }) => leaseDeadline(sentAt, sessionTimeout) >= hold.validUntil)!;
     const afterReport = writes.find(({ sentAt }) => sentAt >= proven.confirmedAt + TICK_TIME / 2)!;
     expect(writes.filter(({ sentAt }) => sentAt >= afterReport.confirmedAt)).not.toEqual([]);
