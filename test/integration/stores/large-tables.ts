@@ -72,7 +72,7 @@ export function documentedCleanUps(dialect: string): string[] {
   const found = examples('sql')
     .filter(({ info }) => info === dialect)
     .flatMap(({ code }) => statements(code))
-    .filter((text) => text.startsWith('DELETE'));
+    .filter((text) => /^DELETE/m.test(text));
   expect(found).not.toEqual([]);
   return found;
 }
