@@ -60,17 +60,17 @@ export class RecordLease implements Activity {
     const write = (content: string) =>
       this.#tryComplete(content, completion).catch((error: unknown) => this.#onFailure('completion', error));
     const start = this.clock.now();
-    let refusals = 0;
-    let hasFailedAlone = false;
+    // The writes that have failed although the store was available, and the latest run of quick ones among them.
+    let [failures, refusals] = [0, 0];
     for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
       let recorded = await write(completion.content);
       const isQuick = this.clock.now() - start - elapsed < REFUSAL_MS;
       if (recorded === undefined && !this.#ended && (await this.#isStoreAvailable())) {
+        failures += 1;
         refusals = isQuick ? refusals + 1 : 0;
-        // One such failure proves nothing: an outage may have ended just after it.
-        const isLate = hasFailedAlone && elapsed >= lockTtl * SUBSTITUTE_AFTER;
-        hasFailedAlone = true;
+        // One failure proves nothing: an outage may have ended just after it.
+        const isLate = failures > 1 && elapsed >= lockTtl * SUBSTITUTE_AFTER;
         if (refusals >= MAX_REFUSALS || isLate) recorded = await write(completion.substitute);
       }
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
@@ -121,7 +121,7 @@ export class RecordLease implements Activity {
         () => false,
       );
     const start = this.clock.now();
-    // The first one can get the connection that the server is closing after its refusal.
+    // Retried after a quick failure: it may have got the connection that the server closes after a refusal.
     return (await renew()) || (this.clock.now() - start < REFUSAL_MS && renew());
   }
 

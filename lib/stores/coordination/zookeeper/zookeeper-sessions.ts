@@ -233,7 +233,7 @@ class SessionKeeper implements ConnectionListener {
       // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
       this.#unproven = start;
-      // Not after the second write: each takes a turn of the event loop, which can be seconds in a busy process.
+      // Scheduled before the second write, because a turn of the event loop can take seconds in a busy process.
       this.#schedule(this.#delayAfter(start), () => void this.#round());
       await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       if (!here()) return;

@@ -73,9 +73,9 @@ export class PostgresListener implements SqlListener {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     let other: PostgresConnection | undefined;
     try {
-      // The listener needs a second connection, and must not use up the pool's only one if a login is slow. It waits
-      // briefly; the login continues, and its connection is there for the next attempt.
+      // For the checks. It is taken first because it is always released, while a failure destroys the listener's own.
       other = await this.pool.connect(connectTimeout);
+      // A short timeout, because `other` may be the pool's only connection. A slow login serves the next attempt.
       const connection = await this.pool.connect(commandTimeout);
       if (this.#closed) {
         connection.release();
