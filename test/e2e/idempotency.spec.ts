@@ -282,7 +282,8 @@ describe('IdempotencyService', () => {
   });
 
   it('writes the full record after an outage, whenever that ends', async () => {
-    for (let outage = 1; outage < 20_000; outage = Math.ceil(outage * 1.2)) {
+    // In the last quarter of lockTtl, the steps are short enough for some outages to end during a write.
+    for (let outage = 1; outage < 20_000; outage += outage < 15_000 ? Math.ceil(outage / 5) : 150) {
       const records = memoryRecords();
       const end = performance.now() + outage;
       // A request takes a while, and fails if it was sent during the outage.

@@ -293,7 +293,7 @@ it("does not fail a caller because pg's query_timeout has ended the statement of
   const pool = new PostgresClientPool(readPostgresOptions({ ...TIMEOUTS, connection: options }));
   ends.push(() => pool.close());
   const call = async (text: string): Promise<unknown> => {
-    const lent = await pool.connect(20_000);
+    const lent = await pool.connect(20_000, { priority: 'call' });
     return lent.query(text, [], 20_000).finally(() => lent.release());
   };
 

@@ -27,6 +27,26 @@ import {
   bound,
 } from './zookeeper-fixture.js';
 
+/** Returns a list that receives the keep-alive writes of a client. `confirmedAt` is `Infinity` until the reply. */
+function recordWrites(own: Client): readonly { readonly sentAt: number; readonly confirmedAt: number }[] {
+  const writes: { sentAt: number; confirmedAt: number }[] = [];
+  const begin = own.transaction.bind(own);
+  own.transaction = () => {
+    const transaction = begin();
+    const commit = transaction.commit.bind(transaction);
+    transaction.commit = (done) => {
+      const write = { sentAt: performance.now(), confirmedAt: Infinity };
+      writes.push(write);
+      commit((...args) => {
+        write.confirmedAt = performance.now();
+        done(...args);
+      });
+    };
+    return transaction;
+  };
+  return writes;
+}
+
 describe('a session', () => {
   test('that is partitioned is reported lost before the servers expire it, and a new one reacquires the key', async () => {
     const root = newRoot();
@@ -80,21 +100,11 @@ describe('a session', () => {
 
   test('counts from a write only when two later writes have been confirmed, so that the leader knows of it', async () => {
     const own = await client({ sessionTimeout: SESSION });
-    const writes: number[] = [];
-    const begin = own.transaction.bind(own);
-    own.transaction = () => {
-      const transaction = begin();
-      const commit = transaction.commit.bind(transaction);
-      transaction.commit = (done) => {
-        writes.push(performance.now());
-        commit(done);
-      };
-      return transaction;
-    };
+    const writes = recordWrites(own);
     const hold = await take(await open({ client: own, root: newRoot() }), newKey());
     for (let round = 0; round < 2; round += 1) {
       const { validUntil } = hold;
-      expect(validUntil).toBeLessThanOrEqual(leaseDeadline(writes.at(-3) ?? -Infinity, SESSION));
+      expect(validUntil).toBeLessThanOrEqual(leaseDeadline(writes.at(-3)?.sentAt ?? -Infinity, SESSION));
       await until(() => hold.validUntil > validUntil);
     }
   });
@@ -104,20 +114,7 @@ describe('a session', () => {
     const sessionTimeout = 10_000;
     const own = await connectedClient(`127.0.0.1:${distant.port}`, { sessionTimeout });
     cleanUps.push(() => own.close());
-    const writes: { sentAt: number; confirmedAt: number }[] = [];
-    const begin = own.transaction.bind(own);
-    own.transaction = () => {
-      const transaction = begin();
-      const commit = transaction.commit.bind(transaction);
-      transaction.commit = (done) => {
-        const sentAt = performance.now();
-        commit((...args) => {
-          writes.push({ sentAt, confirmedAt: performance.now() });
-          done(...args);
-        });
-      };
-      return transaction;
-    };
+    const writes = recordWrites(own);
     const hold = await take(await open({ client: own, root: newRoot() }), newKey());
     // As long as the interval of the keep-alives.
     distant.roundTrip = sessionTimeout / 6;
@@ -126,9 +123,10 @@ describe('a session', () => {
     await until(() => hold.validUntil > slowSince + 1.5 * sessionTimeout || hold.validUntil === -Infinity, 40_000);
 
     expect(hold.validUntil).toBeGreaterThan(performance.now());
-    const proven = writes.find(({ sentAt }) => leaseDeadline(sentAt, sessionTimeout) >= hold.validUntil)!;
-    const afterReport = writes.find(({ sentAt }) => sentAt >= proven.confirmedAt + TICK_TIME / 2)!;
-    expect(writes.filter(({ sentAt }) => sentAt >= afterReport.confirmedAt)).not.toEqual([]);
+    const confirmed = writes.filter(({ confirmedAt }) => confirmedAt < Infinity);
+    const proven = confirmed.find(({ sentAt }) => leaseDeadline(sentAt, sessionTimeout) >= hold.validUntil)!;
+    const afterReport = confirmed.find(({ sentAt }) => sentAt >= proven.confirmedAt + TICK_TIME / 2)!;
+    expect(confirmed.filter(({ sentAt }) => sentAt >= afterReport.confirmedAt)).not.toEqual([]);
     distant.roundTrip = 0;
   });
 
