@@ -8,7 +8,7 @@ import {
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { optionError } from '../core/options/index.js';
-import { layersOf } from '../nest/method-decorator.js';
+import { layersOf, refuseGeneratedHandlers } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
@@ -131,6 +131,12 @@ function checkIdempotentMethods(
       isMetadataVerified = true;
       runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
 
+      refuseGeneratedHandlers(
+        type.prototype,
+        name,
+        callSite,
+        'so the method is not one operation. Move @Idempotent() to the service method that has the effect, or give the route a handler of its own',
+      );
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(
           callSite,

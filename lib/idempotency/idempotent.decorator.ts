@@ -11,7 +11,7 @@ import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../cor
 import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
-import { decoratedMethod, keepIdentity, refuseBareUse, type Method } from '../nest/method-decorator.js';
+import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
@@ -159,11 +159,11 @@ export function Idempotent(
       options: given.options,
       needsRequest: isHeaderKey(key) || hasContextPlaceholder,
     };
-    const wrapped = keepIdentity(wrap(method, idempotent, identify, BodyProbe.take(target, name)), method);
+    const wrapped = wrap(method, idempotent, identify, BodyProbe.take(target, name));
+    replaceMethod(target, name, descriptor, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, wrapped);
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     addRecordLease(target, name, wrapped, idempotent.id);
-    (descriptor as PropertyDescriptor).value = wrapped;
     injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
     if (hasContextPlaceholder) requireRequest(target, name, callSite);
     bindInterceptor(target, name, descriptor);

@@ -1,6 +1,6 @@
 import 'reflect-metadata';
 import type { LockOptions } from '../core/options/index.js';
-import { isSseHandler } from './nest-internals.js';
+import { isSseHandler, transportsOf } from './nest-internals.js';
 
 /** The kind of value that a locked method returns. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
@@ -33,18 +33,36 @@ export function addRecordLease(prototype: object, name: string | symbol, method:
 }
 
 /**
- * Records the locks of a method on its final function, which a decorator may have replaced without copying its
- * metadata.
+ * Records the locks of a method on its final function and on the handlers generated from it. A decorator may have
+ * replaced the function without copying its metadata.
  */
 export function restoreLockMetadata(prototype: object, name: string, method: object): void {
   for (const key of [LOCKS, RECORD_LEASE]) {
     const value: unknown = Reflect.getOwnMetadata(key, prototype, name);
-    if (value) Reflect.defineMetadata(key, value, method);
+    if (!value) continue;
+    for (const each of [method, ...generatedHandlers(prototype, name)]) Reflect.defineMetadata(key, value, each);
   }
 }
 
+/**
+ * Returns the handlers that a decorator has generated from a method, as ts-rest and oRPC do for each route of a router.
+ * Such a handler needs the parameter types of the method, and receives the very array that the compiler has emitted.
+ */
+export function generatedHandlers(prototype: object | null, name: string | symbol): object[] {
+  const owner = declaringPrototype(prototype, name);
+  if (owner === null) return [];
+  const typesOf = (method: string | symbol): unknown => Reflect.getOwnMetadata('design:paramtypes', owner, method);
+  const types = typesOf(name);
+  if (types === undefined) return [];
+  return Reflect.ownKeys(owner).flatMap((other) => {
+    if (other === name || typesOf(other) !== types) return [];
+    const handler: unknown = Reflect.getOwnPropertyDescriptor(owner, other)?.value;
+    return typeof handler === 'function' && transportsOf(handler).length > 0 ? [handler] : [];
+  });
+}
+
 /** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */
-export function declaringPrototype(prototype: object | null, name: string): object | null {
+export function declaringPrototype(prototype: object | null, name: string | symbol): object | null {
   if (prototype === null || Object.hasOwn(prototype, name)) return prototype;
   return declaringPrototype(Reflect.getPrototypeOf(prototype), name);
 }

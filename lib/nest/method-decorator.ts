@@ -4,7 +4,8 @@ import { types } from 'node:util';
 import { isObservable } from 'rxjs';
 import { LockOptionsError } from '../core/errors/index.js';
 import { keepParameters } from '../core/keys/index.js';
-import type { ReturnShape } from './lock-metadata.js';
+import { optionError } from '../core/options/index.js';
+import { generatedHandlers, type ReturnShape } from './lock-metadata.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
@@ -44,9 +45,36 @@ export function decoratedMethod(
   if (typeof target === 'function') throw new LockOptionsError(`${where}, which is static. ${fix}`);
   if (descriptor === undefined) throw new LockOptionsError(`${where}, which is a property. ${fix}`);
   const { get, set, value } = descriptor as { get?: unknown; set?: unknown; value?: unknown };
-  if (get !== undefined || set !== undefined) throw new LockOptionsError(`${where}, which is an accessor. ${fix}`);
+  if (get !== undefined || set !== undefined) {
+    // The prototype keeps the method until all decorators have been applied.
+    const isMethod = typeof Reflect.getOwnPropertyDescriptor(target, name)?.value === 'function';
+    throw new LockOptionsError(
+      isMethod
+        ? `${where}, above a decorator such as @autobind, which has turned the method into an accessor. Swap the two decorators.`
+        : `${where}, which is an accessor. ${fix}`,
+    );
+  }
   if (typeof value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
   return value as Method;
+}
+
+/**
+ * Rejects a method from which another decorator has generated handlers so far.
+ *
+ * @param advice the consequence and the fix
+ * @throws LockOptionsError
+ */
+export function refuseGeneratedHandlers(
+  prototype: object | null,
+  name: string | symbol,
+  callSite: string,
+  advice: string,
+): void {
+  if (generatedHandlers(prototype, name).length === 0) return;
+  throw optionError(
+    callSite,
+    `a decorator such as @TsRestHandler(router) or @Implement(router) generates handlers from the method, ${advice}`,
+  );
 }
 
 /**
@@ -83,18 +111,42 @@ export function layersOf(method: object): object[] {
   return inner ? [method, ...layersOf(inner)] : [method];
 }
 
+/**
+ * Replaces the method that is being decorated with a wrapper. The compiler would put that on the prototype only after
+ * the last decorator, but some decorators read the method from there, such as `@Override()` of `@dataui/crud`.
+ */
+export function replaceMethod(
+  prototype: object,
+  name: string | symbol,
+  descriptor: PropertyDescriptor,
+  wrapper: Method,
+): void {
+  descriptor.value = keepIdentity(wrapper, descriptor.value as Method);
+  Reflect.defineProperty(prototype, name, { value: wrapper, configurable: true, writable: true });
+}
+
 /** Copies a method's properties and metadata to its wrapper, so that the order of decorators does not matter. */
-export function keepIdentity(locked: Method, method: Method): Method {
-  keepParameters(locked, method);
-  wrappedMethods.set(locked, method);
+export function keepIdentity(wrapper: Method, method: Method): Method {
+  keepParameters(wrapper, method);
+  wrappedMethods.set(wrapper, method);
   // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method
   // again.
-  for (const property of Reflect.ownKeys(method)) {
+  for (const [property, descriptor] of propertiesOf(method)) {
     if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
-    Object.defineProperty(locked, property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);
+    Object.defineProperty(wrapper, property, descriptor);
   }
-  for (const key of Reflect.getOwnMetadataKeys(method) as unknown[]) {
-    Reflect.defineMetadata(key, Reflect.getOwnMetadata(key, method), locked);
+  // Inherited metadata counts: the wrapper of an aspect from @toss/nestjs-aop inherits from the function that it wraps.
+  for (const key of Reflect.getMetadataKeys(method) as unknown[]) {
+    Reflect.defineMetadata(key, Reflect.getMetadata(key, method), wrapper);
   }
-  return locked;
+  return wrapper;
+}
+
+/** Returns the properties of a function, including those that it inherits from other functions. */
+function propertiesOf(method: object | null): Map<string | symbol, PropertyDescriptor> {
+  if (typeof method !== 'function' || method === Function.prototype) return new Map();
+  const properties = propertiesOf(Reflect.getPrototypeOf(method));
+  for (const property of Reflect.ownKeys(method))
+    properties.set(property, Object.getOwnPropertyDescriptor(method, property) as PropertyDescriptor);
+  return properties;
 }

@@ -8,6 +8,7 @@ export async function shareNestWithCommonJs(): Promise<void> {
   const names = [
     'common',
     'common/constants',
+    'common/enums/route-paramtypes.enum',
     'core',
     'core/helpers/external-context-creator',
     'core/injector/constants',

@@ -17,7 +17,14 @@ import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
 import { injectRuntimeRef } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
 import { lockedAsyncIterable, lockedObservable, lockedPromise, type ContendedCall } from './locked-method.js';
-import { decoratedMethod, keepIdentity, refuseBareUse, returnShape, type Method } from '../method-decorator.js';
+import {
+  decoratedMethod,
+  refuseBareUse,
+  refuseGeneratedHandlers,
+  replaceMethod,
+  returnShape,
+  type Method,
+} from '../method-decorator.js';
 import { methodInfo } from './method-info.js';
 
 /** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
@@ -151,6 +158,12 @@ function lockedBy(key: KeySource, options: object) {
     const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
+    refuseGeneratedHandlers(
+      target,
+      name,
+      callSite,
+      'and those would run without the lock. Place @DistributedLock() below that decorator',
+    );
     readOptions({ callSite, example: "{ wait: '5s' }" }, RULES, options);
     const {
       condition,
@@ -190,7 +203,7 @@ function lockedBy(key: KeySource, options: object) {
       options: Object.freeze(given),
       keysOf,
     });
-    descriptor.value = keepIdentity(locked, method);
+    replaceMethod(target, name, descriptor, locked);
     addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
     injectRuntimeRef(target);
     bindInterceptor(target, name, descriptor);

@@ -3,7 +3,14 @@ import 'reflect-metadata';
 import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
 import type { ApplicationConfig } from '@nestjs/core';
 import type { Observable } from 'rxjs';
-import { declaringPrototype, hasRecordLease, lockIdsOf, locksOf, restoreLockMetadata } from '../lock-metadata.js';
+import {
+  declaringPrototype,
+  generatedHandlers,
+  hasRecordLease,
+  lockIdsOf,
+  locksOf,
+  restoreLockMetadata,
+} from '../lock-metadata.js';
 import {
   interceptorsOf,
   isGrpcHandler,
@@ -51,8 +58,11 @@ export function requireRequest(prototype: object, name: string | symbol, callSit
 
 /** Returns the location of a method that reads the current request, but has no interceptor to provide it. */
 export function unmetRequirement(prototype: object, name: string, method: object): string | undefined {
-  const isIntercepted = interceptorsOf(method).some(isBoundByDecorator) && transportsOf(method).length > 0;
-  return isIntercepted ? undefined : (Reflect.getMetadata(REQUIRES_REQUEST, prototype, name) as string | undefined);
+  const callSite = Reflect.getMetadata(REQUIRES_REQUEST, prototype, name) as string | undefined;
+  if (callSite === undefined) return undefined;
+  const isIntercepted = (each: object): boolean =>
+    interceptorsOf(each).some(isBoundByDecorator) && transportsOf(each).length > 0;
+  return [method, ...generatedHandlers(prototype, name)].some(isIntercepted) ? undefined : callSite;
 }
 
 /**

@@ -1,16 +1,21 @@
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
+import { implementationOf } from '../implementation.js';
 import {
   decoratedMethod,
-  keepIdentity,
   refuseBareUse,
+  replaceMethod,
   returnShape,
   streamShapeOf,
   type Method,
 } from '../method-decorator.js';
+import { isRouteHandler } from '../nest-internals.js';
 import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledRun } from './scheduler.js';
+
+export const IMPLEMENTATION_ADVICE =
+  'so the work would run after the job has ended. Move the decorator to the service method that does the work';
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
@@ -62,9 +67,11 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       const { jobs } = ref.current ?? (await ref.started(callSite));
       const result = await jobs.run(job.settingsFor(this), scheduled, () => body.apply(this, args));
       if (streamShapeOf(result) !== undefined) throw streamError(callSite);
+      if (implementationOf(result) && isRouteHandler(Reflect.get(target, name) as object))
+        throw optionError(callSite, `the handler returned its implementation, ${IMPLEMENTATION_ADVICE}`);
       return result;
     };
-    (descriptor as PropertyDescriptor).value = keepIdentity(wrapped, method);
+    replaceMethod(target, name, descriptor, wrapped);
     job.markOn(target, name);
     injectRuntimeRef(target);
   };
