@@ -64,6 +64,8 @@ export interface LockModuleOptions extends Omit<
   /**
    * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to
    * the store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+   *
+   * @experimental It tunes an optimisation, which can change in any release.
    */
   readonly handOff?: {
     /**
@@ -88,6 +90,8 @@ export interface LockModuleOptions extends Omit<
   /**
    * A clock for tests, such as `manualClock()`. The store must use the same one. Default: the process's monotonic
    * clock.
+   *
+   * @experimental
    */
   readonly clock?: Clock;
   /** The result of `openTelemetry()`, to record metrics and traces. Default: none. */

@@ -123,6 +123,8 @@ export interface IdempotencyModuleOptions extends Pick<
   /**
    * The clock for waits and renewals, for tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock
    * of the process.
+   *
+   * @experimental
    */
   readonly clock?: Clock;
   /**
