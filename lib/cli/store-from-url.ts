@@ -12,7 +12,8 @@ const STORES: Readonly<Record<string, Create>> = {
   mysql: async (connection, options) =>
     (await import('../stores/sql/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
   sqlite: async (url, options) => {
-    const filename = url.replace(/^sqlite:(\/\/)?/, '');
+    // As in a file URL, a slash precedes a drive letter: sqlite:///C:/data/locks.sqlite.
+    const filename = url.replace(/^sqlite:(\/\/)?(\/(?=[a-z]:[/\\]))?/i, '');
     // SQLite would create a missing file, which would hide a typo.
     if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
     return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });

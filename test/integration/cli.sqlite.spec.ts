@@ -153,6 +153,8 @@ describe('the command line', () => {
     [['lsit', '--url', url], 'There is no command "lsit".'],
     [['list'], 'Pass --url, or set LOCK_URL.'],
     [['list', '--url', 'sqlite:typo.db'], 'There is no file "typo.db".'],
+    [['list', '--url', 'sqlite:///data/typo.db'], 'There is no file "/data/typo.db".'],
+    [['list', '--url', 'sqlite:///C:/data/typo.db'], 'There is no file "C:/data/typo.db".'],
     [['inspect', '--url', url], 'Specify the key: inspect KEY.'],
     [['list', '--url', url, '--limit', '0'], '--limit is 0, but must be a positive integer.'],
     [['list', '--url', url, '--options', '{'], '--options must be a JSON object such as \'{"prefix":"shop"}\'.'],
