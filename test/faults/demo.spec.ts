@@ -111,16 +111,40 @@ it('lists the strategies when one is misspelled', async () => {
   await expect(demo('flash-sale/lok')).rejects.toThrow(/no strategy "flash-sale\/lok".*flash-sale\/lock,/);
 });
 
+const WITHOUT_PAUSE_SIGNALS = { NODE_OPTIONS: '--import ./test/faults/without-pause-signals.mjs' };
+
+it('leaves out the strategies that pause a process where that is impossible, says so, and ends', async () => {
+  const pausing = [
+    'flash-sale/lock-holder-killed',
+    'cluster-cron/instance-paused',
+    'settlement/paused',
+    'settlement/fenced',
+  ];
+  const { stdout } = await demoWith(WITHOUT_PAUSE_SIGNALS, ['flash-sale/update', ...pausing]);
+  expect(stdout).toMatch(/^one UPDATE, no lock .* ✓$/m);
+  expect(stdout.match(/^Skipped: .*: it pauses a process/gm)).toHaveLength(pausing.length);
+});
+
+it('ends, and reports the first error, if its instances cannot be stopped', async () => {
+  const env = { ...WITHOUT_PAUSE_SIGNALS, REJECTED_SIGNALS: 'SIGTERM,SIGKILL' };
+  await expect(demoWith(env, ['cluster-cron/instance-killed'])).rejects.toMatchObject({
+    message: expect.stringMatching(/The demo failed: Unknown signal: SIGKILL\n.*While cleaning up: .*SIGTERM/s),
+    cause: { code: 1, killed: false },
+  });
+});
+
 async function runs(...args: readonly string[]): Promise<readonly Run[]> {
   const { stdout } = await demo('--json', ...args);
   return (JSON.parse(stdout) as { runs: Run[] }).runs;
 }
 
+const demo = (...args: readonly string[]) => demoWith({}, args);
+
 /** Runs the demo. Rejects with its output unless it exits with status 0. */
-async function demo(...args: readonly string[]) {
-  const env = { ...process.env, NODE_OPTIONS: '' };
+async function demoWith(variables: object, args: readonly string[]) {
+  const options = { env: { ...process.env, NODE_OPTIONS: '', ...variables }, timeout: 230_000 };
   try {
-    return await promisify(execFile)(process.execPath, ['tools/demo/cli/demo.mjs', '--quick', ...args], { env });
+    return await promisify(execFile)(process.execPath, ['tools/demo/cli/demo.mjs', '--quick', ...args], options);
   } catch (cause) {
     const { message, stdout } = cause as Error & { stdout: string };
     throw new Error(message + stdout, { cause });

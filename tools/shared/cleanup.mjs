@@ -5,14 +5,18 @@ export function onEnd(work) {
   undo.push(work);
 }
 
+/** Runs all clean-ups. If one fails, it then exits, because what is left could keep the process alive. */
 export async function cleanUp() {
+  let hasFailed = false;
   while (undo.length > 0) {
     try {
       await undo.pop()();
     } catch (error) {
       console.error(`While cleaning up: ${error.detail ?? error.message}`);
+      hasFailed = true;
     }
   }
+  if (hasFailed) process.exit(1);
 }
 
 let interrupted;

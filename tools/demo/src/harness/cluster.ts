@@ -11,6 +11,16 @@ const STOP_TIMEOUT_MS = 10_000;
 const SIGNAL_DELIVERY_MS = 5;
 const MAX_TICK_REPORTS = 10_000;
 
+/** Whether a process can be paused. Node.js has neither SIGSTOP nor SIGCONT on Windows. */
+export function canPause(): boolean {
+  try {
+    // A running process ignores this signal.
+    return process.kill(process.pid, 'SIGCONT');
+  } catch {
+    return false;
+  }
+}
+
 /** The cron timer of a job has fired on an instance, or has led to a run. */
 export interface TickReport {
   readonly type: 'timer' | 'run';
@@ -100,8 +110,7 @@ export class Cluster {
   async stop(name: string): Promise<void> {
     this.resume(name);
     const limit = setTimeout(() => void this.kill(name), STOP_TIMEOUT_MS);
-    await this.#end(name, 'stopping', 'SIGTERM');
-    clearTimeout(limit);
+    await this.#end(name, 'stopping', 'SIGTERM').finally(() => clearTimeout(limit));
   }
 
   /**
@@ -116,10 +125,11 @@ export class Cluster {
     this.#became(name, 'paused');
   }
 
-  /** Does nothing if the instance has exited. */
+  /** Does nothing unless the instance is paused. */
   resume(name: string): void {
-    this.#workers.get(name)?.worker.process.kill('SIGCONT');
-    if (this.#workers.get(name)?.state === 'paused') this.#became(name, 'running');
+    if (this.#workers.get(name)?.state !== 'paused') return;
+    this.#worker(name).process.kill('SIGCONT');
+    this.#became(name, 'running');
   }
 
   async stopAll(): Promise<void> {

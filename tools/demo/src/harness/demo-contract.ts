@@ -32,7 +32,7 @@ export interface Protection {
   readonly title: string;
   /** Whether the strategy is flawed, so that the run must show the fault. Other strategies must never show it. */
   readonly faultExpected: boolean;
-  /** The reason why the current store cannot run the strategy, in which case it is skipped. */
+  /** The reason why the current store or system cannot run the strategy, in which case it is skipped. */
   readonly unavailable?: string;
 }
 

@@ -19,12 +19,20 @@ import { PlayedDemo, type Parts } from './played-demo.js';
 export async function openDemo(settings: DemoSettings = {}): Promise<Demo> {
   const undo: (() => unknown)[] = [];
   const end = async (): Promise<void> => {
-    while (undo.length > 0) await undo.pop()!();
+    const errors: unknown[] = [];
+    while (undo.length > 0) {
+      try {
+        await undo.pop()!();
+      } catch (error) {
+        errors.push(error);
+      }
+    }
+    if (errors.length > 0) throw new AggregateError(errors, errors.map(String).join('; '));
   };
   try {
     return new PlayedDemo(await openParts(settings, (work) => undo.push(work)), end);
   } catch (error) {
-    await end();
+    await end().catch(console.error);
     throw error;
   }
 }

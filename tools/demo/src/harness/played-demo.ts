@@ -1,6 +1,6 @@
 import type { LockService } from 'nestjs-distributed-lock';
 import { post } from './client.js';
-import type { Cluster } from './cluster.js';
+import { canPause, type Cluster } from './cluster.js';
 import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo-contract.js';
 import type { Partner } from './partner.js';
 import type { Outcome, Play, Run } from './play.js';
@@ -36,11 +36,13 @@ export class PlayedDemo implements Demo {
     const { fencing } = parts.locks.guarantees();
     this.#plays = [flashSale, paymentCallback, clusterCron, transfer, settlement].map((play) => ({
       ...play,
-      protections: play.protections.map(({ needsFencing, ...protection }) =>
-        needsFencing && fencing === 'none'
-          ? { ...protection, unavailable: 'this store has no fencing tokens' }
-          : protection,
-      ),
+      protections: play.protections.map(({ needsFencing, pauses, ...protection }) => {
+        if (pauses && !canPause())
+          return { ...protection, unavailable: 'it pauses a process, which this system cannot do' };
+        if (needsFencing && fencing === 'none')
+          return { ...protection, unavailable: 'this store has no fencing tokens' };
+        return protection;
+      }),
     }));
   }
 
@@ -128,7 +130,7 @@ export class PlayedDemo implements Demo {
   /** Resumes paused instances and replaces missing ones. */
   async #fillCluster(): Promise<void> {
     const { cluster } = this.parts;
-    for (const { name, state } of cluster.instances) if (state === 'paused') cluster.resume(name);
+    for (const { name } of cluster.instances) cluster.resume(name);
     await Promise.all(Array.from({ length: INSTANCES - cluster.instances.length }, () => this.start()));
   }
 

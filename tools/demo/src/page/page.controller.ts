@@ -14,6 +14,7 @@ import {
 import type { Response } from 'express';
 import { map, type Observable } from 'rxjs';
 import { anyResponds } from '../harness/client.js';
+import { canPause } from '../harness/cluster.js';
 import type { ScenarioName } from '../harness/demo-contract.js';
 import { readPitfalls, tryPitfall, type Pitfall, type PitfallResult } from './pitfalls.js';
 import { codeOf } from './shown-code.js';
@@ -61,6 +62,7 @@ export class PageController {
     const { demo } = this.stage;
     const state = demo.instances.find((each) => each.name === name)?.state;
     if (state !== 'running' && state !== 'paused') throw new ConflictException(`${name} is not running.`);
+    if (action === 'pause' && !canPause()) throw new ConflictException('This system cannot pause a process.');
     await demo[action](name);
   }
 

@@ -83,7 +83,7 @@ export class Stage {
       try {
         await Promise.all(Array.from({ length: INSTANCES }, () => demo.start()));
       } catch (error) {
-        await demo.close();
+        await demo.close().catch(console.error);
         throw error;
       }
       this.#demo = demo;

@@ -21,7 +21,7 @@ export const clusterCron: Play = {
     { name: 'plain', title: '@Cron alone', faultExpected: true },
     { name: 'one-instance', title: '@OnOneInstance', faultExpected: false },
     { name: 'instance-killed', title: '@OnOneInstance, instance killed', faultExpected: false },
-    { name: 'instance-paused', title: '@OnOneInstance, instance paused', faultExpected: false },
+    { name: 'instance-paused', title: '@OnOneInstance, instance paused', faultExpected: false, pauses: true },
     { name: 'instance-stopped', title: '@OnOneInstance, instance stopped', faultExpected: false },
     { name: 'without-overlapping', title: '@WithoutOverlapping, slow job', faultExpected: false },
   ],
@@ -96,10 +96,10 @@ async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Di
   const { instance: owner, started } = await betweenRuns(run, job);
   period.from = tickOf(started);
   run.step(`${owner} ran the last tick and is ${disrupt.description}`);
-  const going = disrupt.apply(run.cluster, owner);
-  const next = await nextRun(run, job, owner);
-  run.step(`${next.instance} runs the next tick`);
-  await going;
+  await Promise.all([
+    disrupt.apply(run.cluster, owner),
+    nextRun(run, job, owner).then((next) => run.step(`${next.instance} runs the next tick`)),
+  ]);
   if (run.cluster.instances.some(({ name }) => name === owner)) {
     run.step(`${owner} resumes`);
     run.cluster.resume(owner);

@@ -21,7 +21,7 @@ export const flashSale: Play = {
     { name: 'unprotected', title: 'no lock', faultExpected: true },
     { name: 'local-mutex', title: 'a mutex in each process', faultExpected: true },
     { name: 'lock', title: '@DistributedLock', faultExpected: false },
-    { name: 'lock-holder-killed', title: '@DistributedLock, holder killed', faultExpected: false },
+    { name: 'lock-holder-killed', title: '@DistributedLock, holder killed', faultExpected: false, pauses: true },
     { name: 'buckets', title: `${BUCKETS} stock buckets, a lock each`, faultExpected: false },
     { name: 'update', title: 'one UPDATE, no lock', faultExpected: false },
   ],

@@ -21,8 +21,8 @@ export const settlement: Play = {
   protections: [
     { name: 'fixed-ttl', title: 'no renewal, slow holder', faultExpected: true },
     { name: 'renewed', title: 'renewal, slow holder', faultExpected: false },
-    { name: 'paused', title: 'renewal, paused holder', faultExpected: true },
-    { name: 'fenced', title: 'fencing token, paused holder', faultExpected: false, needsFencing: true },
+    { name: 'paused', title: 'renewal, paused holder', faultExpected: true, pauses: true },
+    { name: 'fenced', title: 'fencing token, paused holder', faultExpected: false, needsFencing: true, pauses: true },
   ],
   fault: 'extra vouchers',
   settings: settings('ttl 1 s without renewal'),
