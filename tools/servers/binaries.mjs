@@ -47,7 +47,8 @@ export function findBinary(name) {
 /** Like {@link findBinary}, but throws if the binary is missing. */
 export function binary(name) {
   const found = findBinary(name);
-  if (!found) throw new Error(`${name} was not found. Add it to the PATH, or run: npm run setup:servers`);
+  if (!found)
+    throw new Error(`${name} was not found. Add it to the PATH, or run: npm run setup:servers (on Windows, in WSL)`);
   return found;
 }
 

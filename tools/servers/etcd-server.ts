@@ -84,11 +84,3 @@ export class EtcdServer extends TestServer {
     });
   }
 }
-
-/** The server that TEST_ETCD_URL names, or else one of one's own. `stop` ends only the latter. */
-export async function sharedEtcd(): Promise<{ readonly url: string; stop(): Promise<void> }> {
-  const url = process.env['TEST_ETCD_URL'];
-  if (url) return { url, stop: async () => undefined };
-  const server = await EtcdServer.start();
-  return { url: server.url, stop: () => server.stop() };
-}

@@ -45,6 +45,8 @@ const SERVERS = {
   chromium: { title: 'Chromium', apt: 'chromium', brew: 'google-chrome', manual: 'set CHROMIUM to its binary' },
 };
 
+const WSL_ADVICE = 'On Windows, the servers need WSL: clone the repository and run the command there.';
+
 const flag = { type: 'boolean' };
 const { values: options, positionals } = parseArgs({
   options: { all: flag, conda: flag, optional: flag, report: flag },
@@ -146,7 +148,7 @@ function reportNotRun() {
     const exception = serverUrl(name) ? ` (except the contract tests, on TEST_${name.toUpperCase()}_URL)` : '';
     console.log(`  - ${SERVERS[name].title}${exception}`);
   }
-  console.log('To install them, run: npm run setup:servers');
+  console.log(`To install them, run: npm run setup:servers\n${WSL_ADVICE}`);
 }
 
 function failIfMissing() {
@@ -162,6 +164,7 @@ function failIfMissing() {
     console.error([`Could not install ${title}. Options:`, ...routes.filter(Boolean)].join('\n  - '));
     if (!isOptional) process.exitCode = 1;
   }
+  if (process.exitCode) console.error(WSL_ADVICE);
 }
 
 if (options.report) {

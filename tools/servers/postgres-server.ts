@@ -93,6 +93,8 @@ export class PostgresServer extends TestServer {
       max_connections: '300',
       shared_buffers: '32MB',
       autovacuum_naptime: '10s',
+      // In the data folder. The default is in /dev/shm, where it would outlast a kill.
+      dynamic_shared_memory_type: 'mmap',
       ...this.settings,
     };
     const options = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
@@ -102,6 +104,17 @@ export class PostgresServer extends TestServer {
       pidsOf: withChildren,
     });
     await this.process.until((output) => /ready to accept (read.only )?connections/.test(output));
+    await this.#markSegmentForRemoval();
+  }
+
+  /**
+   * Lets the kernel remove the server's System V segment when its last process ends. A server that is killed cannot do
+   * that itself, and macOS allows only 32 segments.
+   */
+  async #markSegmentForRemoval(): Promise<void> {
+    // The seventh line has the key of the segment and its ID.
+    const line = readFileSync(join(this.folder, 'postmaster.pid'), 'utf8').split('\n')[6]!;
+    await run('ipcrm', ['-m', line.trim().split(/\s+/)[1]!]);
   }
 }
 
