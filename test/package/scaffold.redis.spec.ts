@@ -30,7 +30,8 @@ function quickStartOf(file: string) {
     packages: find(/^npm install (nestjs-distributed-lock .*)$/m).split(' '),
     module: find(/^\/\/ src\/app\.module\.ts.*\n([^]*?)^```/m),
     main: find(/^\/\/ src\/main\.ts\n([^]*?)^```/m),
-    start: find(/`(REDIS_URL=.*? npm start)`/),
+    environment: find(/^(# \.env\n[^]*?)^```/m),
+    start: find(/`(npm start)`/),
     route: find(/`curl -X POST localhost:3001(.*?)`/),
     paymentRecipe: find(/^```ts\n(import \{ IdempotencyModule[^]*?)^```/m),
     testImports: find(/`(imports: \[LockModule\.forRoot\(testLocks.*?\])`/),
@@ -92,13 +93,15 @@ beforeAll(async () => {
     scaffold.set(file, readFileSync(sandbox.path('shop', file), 'utf8'));
 });
 
-it.each(['README.md', 'README.zh-CN.md'])('%s: two instances pay an order one after the other', async (file) => {
-  const { packages, module, main, start, route } = quickStartOf(file);
+it.each(['README.md', 'README-zh-CN.md'])('%s: two instances pay an order one after the other', async (file) => {
+  const { packages, module, main, environment, start, route } = quickStartOf(file);
   expect(packages).toEqual(quickStart.packages);
   for (const [path, source] of scaffold) writeFileSync(sandbox.path('shop', path), source);
   addToAppModule(module);
   edit('src/main.ts', /await app\.listen\(/, (listen) => main + listen);
-  const instances = [await startInstance(start), await startInstance(start)] as const;
+  const instances = [await startInstance(start, environment), await startInstance(start, environment)] as const;
+  // A later test needs a project without it.
+  rmSync(sandbox.path('shop/.env'));
   const pay = async ({ url }: Instance, path = route) => (await fetch(url + path, { method: 'POST' })).status;
   const redis = new Redis(redisUrl);
   cleanups.push(async () => redis.disconnect());
@@ -197,11 +200,12 @@ interface Instance {
   readonly group: ProcessGroup;
 }
 
-/** Runs the README's start command on a free port, and waits until the application listens. */
-async function startInstance(command: string): Promise<Instance> {
+/** Runs the README's start command with its `.env` file, on a free port, and waits until the application listens. */
+async function startInstance(command: string, environment: string): Promise<Instance> {
   const port = await freePort();
-  const local = command.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`);
-  const group = new ProcessGroup('sh', ['-c', local], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT });
+  const local = environment.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`);
+  writeFileSync(sandbox.path('shop/.env'), local);
+  const group = new ProcessGroup('sh', ['-c', command], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT });
   cleanups.push(() => group.stop('SIGKILL'));
 
   const url = `http://localhost:${port}`;

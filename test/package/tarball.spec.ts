@@ -1,7 +1,11 @@
 import { expect, jest, test } from '@jest/globals';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { dirname, join } from 'node:path/posix';
-import { run, TIMEOUT_MS, useSandbox } from './project.js';
+import { json } from 'node:stream/consumers';
+import { npm, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -29,6 +33,25 @@ test('has no source maps, and no reference to one', () => {
 test('has no script that runs at installation', () => {
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: object };
   expect(Object.keys(scripts).filter((name) => /^(pre|post)?(install|prepare)$/.test(name))).toEqual([]);
+});
+
+test('npm publishes the English README as the readme', async () => {
+  let published: { versions: Record<string, { readmeFilename: string; readme: string }> } | undefined;
+  const registry = createServer(async (request, response) => {
+    if (request.method === 'PUT') published = (await json(request)) as typeof published;
+    response.writeHead(request.method === 'PUT' ? 200 : 404, { connection: 'close' }).end('{}');
+  });
+  await once(registry.listen(0, '127.0.0.1'), 'listening');
+  const address = `//127.0.0.1:${(registry.address() as AddressInfo).port}/`;
+  try {
+    const flags = ['--ignore-scripts', '--noproxy=127.0.0.1', `--${address}:_authToken=unused`];
+    await npm(['publish', `--registry=http:${address}`, ...flags]);
+  } finally {
+    registry.close();
+  }
+  expect(Object.values(published!.versions).map(({ readmeFilename }) => readmeFilename)).toEqual(['README.md']);
+  // npm takes the first match of this pattern, in an order that it does not specify.
+  expect(packed(/^README(\.|$)/i)).toEqual(['README.md']);
 });
 
 test('includes every file that the documentation links to', () => {

@@ -1,6 +1,6 @@
 import type { Type } from '@nestjs/common';
 import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join } from 'node:path/posix';
 import ts from 'typescript';
 
 /** A block of code in the documentation. */

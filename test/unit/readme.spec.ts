@@ -6,7 +6,7 @@ import { LockErrorCode, LockService } from '../../lib/index.js';
 import { documentedStores } from '../../tools/site/documented-stores.mjs';
 import { guaranteesTable, withGuarantees } from '../../tools/site/guarantees-table.mjs';
 
-const READMES = { en: 'README.md', zh: 'README.zh-CN.md' } as const;
+const READMES = { en: 'README.md', zh: 'README-zh-CN.md' } as const;
 const read = (file: string): string => readFileSync(file, 'utf8');
 const stores = () => documentedStores((name) => import(`nestjs-distributed-lock/${name}`) as Promise<object>);
 

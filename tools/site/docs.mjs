@@ -18,7 +18,7 @@ const usage = `npm run docs [-- --serve | --no-site]
 const { serve, 'no-site': noSite } = readOptions(usage, { serve: { type: 'boolean' }, 'no-site': { type: 'boolean' } });
 
 const stores = await documentedStores((name) => import(`nestjs-distributed-lock/${name}`));
-for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README.zh-CN.md' })) {
+for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README-zh-CN.md' })) {
   const readme = join(root, name);
   writeFileSync(readme, withGuarantees(readFileSync(readme, 'utf8'), guaranteesTable(stores, language)));
 }

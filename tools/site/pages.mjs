@@ -4,7 +4,7 @@ import { root } from '../shared/root.mjs';
 
 const HOMES = {
   'README.md': 'index.md',
-  'README.zh-CN.md': 'zh/index.md',
+  'README-zh-CN.md': 'zh/index.md',
   'docs/README.md': 'pages.md',
   'docs/api/README.md': 'api/index.md',
 };
@@ -54,7 +54,7 @@ export function sidebar() {
 
 export function chineseSidebar() {
   const files = new Set([
-    'README.zh-CN.md',
+    'README-zh-CN.md',
     'docs/zh/tutorial.md',
     ...pages.filter((file) => file.startsWith('docs/zh/')),
   ]);

@@ -16,7 +16,7 @@ const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplic
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
 const GIVEN: Readonly<Record<string, string>> = {
   'README.md': GIVEN_IN_README,
-  'README.zh-CN.md': GIVEN_IN_README,
+  'README-zh-CN.md': GIVEN_IN_README,
   'docs/reference/faq.md': 'declare const url: string; declare const connection: string;',
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
   'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }

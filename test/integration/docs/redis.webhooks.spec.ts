@@ -92,7 +92,7 @@ it('a forged request neither blocks the payment nor receives its response', asyn
   expect(markPaid).toHaveBeenCalledTimes(1);
 });
 
-it.each(['README.md', 'README.zh-CN.md'])(
+it.each(['README.md', 'README-zh-CN.md'])(
   "%s: with the guide's guard, a forged notice is not recorded",
   async (page) => {
     const example = examples('ts').find(({ file, code }) => file === page && code.includes('onPaid'))!;

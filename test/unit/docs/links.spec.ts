@@ -1,12 +1,12 @@
 import { expect, it } from '@jest/globals';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join } from 'node:path/posix';
 import { slug } from '../../../tools/site/slug.mjs';
 import { blocksOf, pages } from '../../support/documentation.js';
 
 /** What the package has, and the site. */
 const PUBLISHED =
-  /^(docs\/.+\.(md|svg|json|png|gif)|(README|README\.zh-CN|CONTRIBUTING|CHANGELOG|SECURITY)\.md|LICENSE)$/;
+  /^(docs\/.+\.(md|svg|json|png|gif)|(README|README-zh-CN|CONTRIBUTING|CHANGELOG|SECURITY)\.md|LICENSE)$/;
 
 const texts = new Map(pages().map(({ file, text }) => [file, text.replaceAll(/^ *```[^]*?^ *```$/gm, '')]));
 
@@ -54,7 +54,7 @@ it('every page can be reached from the list of pages', () => {
 });
 
 it('Chinese pages mark each link to an English page', () => {
-  const isChinese = (file: string) => /^(README\.zh-CN|docs\/zh\/)/.test(file);
+  const isChinese = (file: string) => /^(README-zh-CN|docs\/zh\/)/.test(file);
   const links = [...texts]
     .filter(([file]) => isChinese(file))
     .flatMap(([file, text]) =>
@@ -70,7 +70,7 @@ it('Chinese pages mark each link to an English page', () => {
 });
 
 it.each([
-  ['README.md', 'README.zh-CN.md'],
+  ['README.md', 'README-zh-CN.md'],
   ['docs/tutorial.md', 'docs/zh/tutorial.md'],
 ])('%s and %s have the same examples, but for their comments', (english, chinese) => {
   const examplesOf = (file: string) =>
