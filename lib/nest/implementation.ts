@@ -26,7 +26,7 @@ export function implementationOf(result: unknown): Implementation | undefined {
   };
 }
 
-/** Only the handler is the work. Middleware and validation can fail before it has started, or after it has completed. */
+/** Only the handler is the work. Middleware and validation can fail before it starts, or after it has completed. */
 function procedureOf(definition: unknown): Implementation | undefined {
   if (!isObject(definition) || typeof definition['handler'] !== 'function') return undefined;
   const handler = definition['handler'] as Work;

@@ -271,10 +271,24 @@ describe.each([
       expect([statuses, runs]).toEqual([[503, 409], 1]);
     });
 
+    it('runs the work once after a timeout during the wait for a lock, as for any handler', async () => {
+      const timeouts = new Subject<void>();
+      const lock = DistributedLock('order', { wait: '1h' });
+      const url = await serve(forRoute(), intercept(timeoutAt(timeouts)), idempotent(), lock);
+      const held = await app!.get(LockService).acquire('order');
+      const first = get(url);
+      await until(async () => (await keysOf(app!).waiting('order')) === 1);
+      timeouts.next();
+      expect((await first).status).toBe(503);
+      await held.release();
+      await until(() => runs === 1);
+      expect([(await get(url)).status, runs]).toEqual([410, 1]);
+    });
+
     it('runs the work once if an interceptor retries after a timeout during the wait for a lock', async () => {
       const timeouts = new Subject<void>();
       const retrying = intercept((source) => timeoutAt(timeouts)(source).pipe(retry(1)));
-      const url = await serve(retrying, forRoute(), idempotent(), DistributedLock('order', { wait: '1h' }));
+      const url = await serve(forRoute(), retrying, idempotent(), DistributedLock('order', { wait: '1h' }));
       const held = await app!.get(LockService).acquire('order');
       const first = get(url);
       await until(async () => (await keysOf(app!).waiting('order')) === 1);
@@ -330,8 +344,24 @@ describe.each(platforms.slice(0, 2))('@Idempotent() on %s', (_, { adapter }) => 
 
     it('frees the key if middleware has failed before the handler', async () => {
       const errors = [new Error('failed')];
-      const failing = builder.use(({ next }) => (errors.length > 0 ? Promise.reject(errors.pop()) : next()));
+      const failing = builder.use(({ next }) => (errors.length > 0 ? Promise.reject(errors.pop()!) : next()));
       expect([await statusesOf(await serveProcedure(failing.handler(count))), runs]).toEqual([[500, 200], 1]);
+    });
+
+    it('does not start the handler after a timeout during its middleware, which has freed the key', async () => {
+      const [timeouts, gate] = [new Subject<void>(), new Gate()];
+      const procedure = builder.use(({ next }) => gate.pass().then(() => next())).handler(count);
+      const url = await serve(
+        { ...orpc, implementation: () => procedure },
+        intercept(timeoutAt(timeouts)),
+        idempotent(),
+      );
+      const first = get(url);
+      await gate.reached;
+      timeouts.next();
+      expect((await first).status).toBe(503);
+      gate.open();
+      expect([await statusesOf(url), runs]).toEqual([[200, 200], 1]);
     });
 
     it('lets middleware retry a failure', async () => {

@@ -185,10 +185,7 @@ it('below @autobind, a detached method takes its lock', async () => {
 
 type Method = (this: unknown) => unknown;
 /** Leaves `mark` on the method, and returns the function that replaces it, if any. */
-type Behaviour = (
-  mark: string,
-  seen: { readonly descriptor: Method; readonly prototype: Method },
-) => Method | undefined;
+type Behaviour = (mark: string, seen: { readonly descriptor: Method; readonly prototype: Method }) => unknown;
 
 function wrapperOf(method: Method, mark: string): Method {
   const wrapper: Method = function () {
@@ -206,10 +203,10 @@ function copying(method: Method, mark: string): Method {
 }
 
 const BEHAVIOURS: Readonly<Record<string, Behaviour>> = {
-  'metadata on the descriptor': (mark, { descriptor }) => void Reflect.defineMetadata(mark, true, descriptor),
-  'metadata on the prototype': (mark, { prototype }) => void Reflect.defineMetadata(mark, true, prototype),
-  'a property on the descriptor': (mark, { descriptor }) => void Reflect.set(descriptor, mark, true),
-  'a property on the prototype': (mark, { prototype }) => void Reflect.set(prototype, mark, true),
+  'metadata on the descriptor': (mark, { descriptor }) => Reflect.defineMetadata(mark, true, descriptor),
+  'metadata on the prototype': (mark, { prototype }) => Reflect.defineMetadata(mark, true, prototype),
+  'a property on the descriptor': (mark, { descriptor }) => Reflect.set(descriptor, mark, true),
+  'a property on the prototype': (mark, { prototype }) => Reflect.set(prototype, mark, true),
   'a wrapper that copies': (mark, { descriptor }) => copying(descriptor, mark),
   'a wrapper that inherits': (mark, { descriptor }) => Object.setPrototypeOf(wrapperOf(descriptor, mark), descriptor),
   'a wrapper of the prototype': (mark, { prototype }) => copying(prototype, mark),
@@ -224,7 +221,8 @@ async function apply(names: readonly string[], ours?: { position: number; decora
   const marks = names.map((_, index) => `mark ${index}`);
   const decorators = names.map((name, index): MethodDecorator => (target, key, descriptor: PropertyDescriptor) => {
     const seen = { descriptor: descriptor.value as Method, prototype: Reflect.get(target, key) as Method };
-    descriptor.value = BEHAVIOURS[name]!(marks[index]!, seen) ?? seen.descriptor;
+    const replacement = BEHAVIOURS[name]!(marks[index]!, seen);
+    if (typeof replacement === 'function') descriptor.value = replacement;
   });
   if (ours) decorators.splice(ours.position, 0, ours.decorator);
   class Orders {

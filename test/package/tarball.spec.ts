@@ -36,10 +36,11 @@ test('has no script that runs at installation', () => {
 });
 
 test('npm publishes the English README as the readme', async () => {
-  let published: { versions: Record<string, { readmeFilename: string; readme: string }> } | undefined;
-  const registry = createServer(async (request, response) => {
-    if (request.method === 'PUT') published = (await json(request)) as typeof published;
-    response.writeHead(request.method === 'PUT' ? 200 : 404, { connection: 'close' }).end('{}');
+  let published: Promise<unknown> | undefined;
+  const registry = createServer((request, response) => {
+    const respond = (status: number) => response.writeHead(status, { connection: 'close' }).end('{}');
+    if (request.method === 'PUT') published = json(request).finally(() => respond(200));
+    else respond(404);
   });
   await once(registry.listen(0, '127.0.0.1'), 'listening');
   const address = `//127.0.0.1:${(registry.address() as AddressInfo).port}/`;
@@ -49,7 +50,8 @@ test('npm publishes the English README as the readme', async () => {
   } finally {
     registry.close();
   }
-  expect(Object.values(published!.versions).map(({ readmeFilename }) => readmeFilename)).toEqual(['README.md']);
+  const { versions } = (await published) as { versions: Record<string, { readmeFilename: string }> };
+  expect(Object.values(versions).map(({ readmeFilename }) => readmeFilename)).toEqual(['README.md']);
   // npm takes the first match of this pattern, in an order that it does not specify.
   expect(packed(/^README(\.|$)/i)).toEqual(['README.md']);
 });
