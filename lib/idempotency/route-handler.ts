@@ -136,27 +136,33 @@ async function executeAndRecord(
     : recorder.conclude(execution, { handlerStatus: response.statusCode, alwaysResponds: true });
 }
 
-/** Makes the implementation that a handler has returned take the place of the handler, whenever it is called. */
+/**
+ * Records the outcome of the implementation that a handler has returned, instead of the handler's own. A response
+ * that is sent before the implementation starts, such as a validation error, frees the key.
+ */
 function deferTo(implementation: Implementation, recorder: Recorder): Attempt {
   const notStarted: Execution = { state: 'skipped', outcome: { error: new RequestAbandoned() } };
   recorder.awaitResponse({ execution: notStarted });
   let last = Promise.resolve(notStarted);
-  // Middleware can retry the work, and after a timeout, both the abandoned call and its retry reach it.
-  const takeTurn = async (earlier: Promise<Execution>, work: () => unknown): Promise<Execution> => {
+  // Only a failure may run again, for middleware that retries. After an interceptor's timeout, both the abandoned call
+  // and its retry reach the work, and share one run.
+  const runOnce = async (earlier: Promise<Execution>, work: () => unknown): Promise<Execution> => {
     const previous = await earlier;
     if (previous.state === 'completed' || !recorder.isOpen) return previous;
     const ended = await recorder.run(() => execute(work));
+    // With ts-rest, the work can also fail by returning a status such as 503.
     const status = implementation.statusOf(resultOf(ended));
     const execution: Execution = isRetryableStatus(Number(status)) ? { ...ended, state: 'failed' } : ended;
     await recorder.conclude(execution, { alwaysResponds: implementation.alwaysResponds, delivered: true });
     return execution;
   };
-  const result = implementation.wrap((work) => (last = takeTurn(last, work)).then(unwrap));
+  const result = implementation.wrap((work) => (last = runOnce(last, work)).then(unwrap));
   return { execution: { state: 'completed', outcome: { result } }, giveUp: () => last.then(() => recorder.giveUp()) };
 }
 
-/** An attempt whose execution has ended, with what tells its response from others. */
+/** An attempt that awaits its response. */
 interface EndedAttempt extends Attempt {
+  /** The status when the handler ended. A response with another one comes from an interceptor or a filter. */
   readonly handlerStatus?: number;
   /** Whether the response to a client that has disconnected still results from the execution. */
   readonly alwaysResponds?: boolean;
@@ -208,6 +214,7 @@ class Recorder {
     return attempt;
   }
 
+  /** Makes the next response settle `attempt`. */
   awaitResponse(attempt: EndedAttempt): void {
     this.#ended = attempt;
   }
@@ -230,7 +237,7 @@ class Recorder {
     }
     const { execution, delivered, handlerStatus, alwaysResponds } = this.#ended;
     if (request.state !== 'active' && !delivered) return this.#settle(execution, PREEMPTED);
-    // In place of the library, Nest sends an empty response.
+    // oRPC sends nothing to a client that has disconnected. Nest then sends an empty success, which is not the outcome.
     if (!alwaysResponds && isClientGone(request.context)) return this.#settle(execution, NO_RESPONSE);
     return this.#settle(execution, { content, status, byHandler: status === handlerStatus || isInside });
   }
