@@ -8,10 +8,8 @@ const parent = process.ppid;
 const sample = new URL('../sample-app/', import.meta.url);
 process.chdir(fileURLToPath(sample));
 
-for (const args of [['../scripts/bootstrap.mjs', '--demo', '--build'], ['../node_modules/typescript7/bin/tsc']]) {
-  const { status } = spawnSync(process.execPath, args, { stdio: 'inherit' });
-  if (status !== 0) process.exit(status ?? 1);
-}
+const { status } = spawnSync('npm run --silent build', { shell: true, stdio: 'inherit' });
+if (status !== 0) process.exit(status ?? 1);
 
 // npm passes SIGTERM on to the shell of its script, and some shells exit without passing it further. `exec` would
 // remove the shell, but Windows does not have it.
