@@ -22,7 +22,7 @@ import { DistributedLock, LockService, WithoutOverlapping } from '../../lib/inde
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { manualClock, type ManualClock } from '../../lib/testing/index.js';
 import { classesOf, examples } from '../support/documentation.js';
-import { ErrorLog, keysOf, lockModule } from '../support/nest/application.js';
+import { ErrorLog, keysOf, lockModule, stack } from '../support/nest/application.js';
 import { listen, platforms, watchDisconnects } from '../support/nest/platforms.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
@@ -87,11 +87,9 @@ async function start(
   adapter?: object,
   modules: Type[] = [],
 ): Promise<string> {
-  const stack: MethodDecorator = (target, name, descriptor) =>
-    Reflect.decorate(decorators, target, name, descriptor) as typeof descriptor;
   @Controller()
   class Orders {
-    @stack
+    @stack(...decorators)
     async handle(): Promise<unknown> {
       return result();
     }

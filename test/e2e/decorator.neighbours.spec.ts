@@ -20,7 +20,7 @@ import { DistributedLock, LockService, OnOneInstance, WithoutOverlapping } from 
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { lockModule } from '../support/nest/application.js';
+import { lockModule, stack } from '../support/nest/application.js';
 import { listen } from '../support/nest/platforms.js';
 
 await shareNestWithCommonJs();
@@ -34,15 +34,9 @@ const OURS: [string, () => MethodDecorator][] = [
   ['@OnOneInstance()', () => OnOneInstance('orders')],
 ];
 
-/** Combines decorators, which are listed from top to bottom, as the compiler applies them. */
-const stack =
-  (...decorators: MethodDecorator[]): MethodDecorator =>
-  (target, name, descriptor) =>
-    Reflect.decorate(decorators, target, name, descriptor) as typeof descriptor;
-
-function orders<T>(items: readonly T[]): T[][] {
+function permutations<T>(items: readonly T[]): T[][] {
   if (items.length === 0) return [[]];
-  return items.flatMap((item) => orders(items.filter((other) => other !== item)).map((rest) => [item, ...rest]));
+  return items.flatMap((item) => permutations(items.filter((other) => other !== item)).map((rest) => [item, ...rest]));
 }
 
 let app: INestApplication | undefined;
@@ -86,7 +80,7 @@ describe.each(OURS)('%s', (_, ours) => {
     expect(await post(`${url}/orders?admin`)).toEqual([201, 'override']);
   });
 
-  it.each(orders(['ours', 'aspect', 'guard and route'] as const))(
+  it.each(permutations(['ours', 'aspect', 'guard and route'] as const))(
     'keeps an aspect of @toss/nestjs-aop, a guard and a route, in the order %s, %s, %s',
     async (...order) => {
       const decorators = {
@@ -145,7 +139,7 @@ class Loud implements LazyDecorator {
   }
 }
 
-it.each(orders(['lock', 'aspect', 'pattern'] as const))(
+it.each(permutations(['lock', 'aspect', 'pattern'] as const))(
   'a message handler keeps its pattern, its aspect and its lock, in the order %s, %s, %s',
   async (...order) => {
     const decorators = {

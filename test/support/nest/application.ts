@@ -14,6 +14,12 @@ export function lockModule(options: Partial<LockModuleOptions> & LockModuleExtra
   } as LockModuleOptions);
 }
 
+/** Combines decorators, which are listed from top to bottom, as the compiler applies them. */
+export const stack =
+  (...decorators: MethodDecorator[]): MethodDecorator =>
+  (target, name, descriptor) =>
+    Reflect.decorate(decorators, target, name, descriptor) as typeof descriptor;
+
 /** What tests ask of a key. */
 export function keysOf(app: INestApplicationContext) {
   const locks = app.get(LockService);
