@@ -4,6 +4,7 @@ import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/hand-off.js';
+import { describeStore } from '../core/engine/named-store.js';
 import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
 import { checkLength } from '../core/keys/index.js';
@@ -97,18 +98,28 @@ async function main(args: string[]): Promise<number> {
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
   const store = await storeFromUrl(url, optionsIn(values.options));
-  const locks = await createLockService({ store, logger: false, startupTimeout: 0 });
+  const locks = await createLockService({ store, logger: false, startupTimeout: 0 }).catch(explainOpenError);
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
     if (command === 'jobs') return await jobs(locks, values.json);
     const found = await inspect(locks, key);
-    if (found === undefined) return print(values.json ? 'null' : `"${key}" is free.${hintFor(key)}`, 1);
+    if (found === undefined)
+      return print(values.json ? 'null' : nothingFound(locks, `"${key}" is free.${hintFor(key)}`), 1);
     const seen = { ...found, key };
     if (command === 'inspect') return print(values.json ? json(shown(seen)) : tableOf([seen]));
     return await release(locks, seen, values.yes);
   } finally {
     await locks.close();
   }
+}
+
+/** A store that lacks its tables advises a migration, but this tool is more likely to look in the wrong place. */
+function explainOpenError(error: unknown): never {
+  if (!(error instanceof LockOptionsError)) throw error;
+  throw new LockOptionsError(
+    `${error.message} If the application is running, change nothing on the server. Pass its URL, and the schema, ` +
+      `table or collection of its start-up log, as in --options '{"table":"locks"}'.`,
+  );
 }
 
 function checkOptions(command: Command, names: readonly string[]): void {
@@ -145,12 +156,13 @@ async function list(
   if (found.length > limit)
     console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
-  if (keys.length === 0) return print(`No key is held.${hintFor(prefix)}`);
+  if (keys.length === 0) return print(nothingFound(locks, `No key is held.${hintFor(prefix)}`));
   return print(tableOf(keys));
 }
 
 /** Shows the newest claim of each job. A store knows neither older ticks nor schedules. */
-async function jobs({ runtime }: LockService, asJson: boolean): Promise<number> {
+async function jobs(locks: LockService, asJson: boolean): Promise<number> {
+  const { runtime } = locks;
   const claims = await runtime.engine.list(runtime.backend(undefined, 'jobs'), {
     prefix: CLAIM_PREFIX,
     limit: MAX_CLAIMS,
@@ -168,12 +180,22 @@ async function jobs({ runtime }: LockService, asJson: boolean): Promise<number> 
       instance,
     }));
   if (asJson) return print(json(rows));
-  if (rows.length === 0) return print('No tick is claimed. A claim expires after maxDelay + maxClockSkew.');
+  if (rows.length === 0)
+    return print(nothingFound(locks, 'No tick is claimed. A claim expires after maxDelay + maxClockSkew.'));
   return print(
     aligned([
       ['JOB', 'LAST TICK', 'INSTANCE'],
       ...rows.map(({ job, lastTick, instance }) => [printable(job), lastTick, printable(instance ?? '-')]),
     ]),
+  );
+}
+
+/** Names the namespace, because a wrong prefix or database gives the same result as a store without locks. */
+function nothingFound({ runtime }: LockService, result: string): string {
+  const { store } = runtime.backend(undefined, 'the command');
+  return (
+    `${result}\nThe store is: ${describeStore(store)}. Compare that with the application's start-up log.\n` +
+    'This tool reads only locks, not idempotency records.'
   );
 }
 

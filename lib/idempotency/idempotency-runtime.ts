@@ -2,7 +2,7 @@ import { Logger } from '@nestjs/common';
 import type { RecordStore } from '../core/contract/index.js';
 import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
-import { NamedStore } from '../core/engine/named-store.js';
+import { describeStore, NamedStore } from '../core/engine/named-store.js';
 import { openStores } from '../core/engine/open-stores.js';
 import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
@@ -81,6 +81,21 @@ export interface Acquisition {
   release(): Promise<void>;
 }
 
+/** A record store of the module. Logs where its records are, so that two instances can be compared. */
+class RecordBackend extends NamedStore<RecordStore> {
+  constructor(
+    name: string,
+    records: RecordStore,
+    private readonly logger: Logger,
+  ) {
+    super(name, records, (warning) => logger.warn(warning));
+  }
+
+  protected override onOpened(): void {
+    this.logger.log(printable(`The record store "${this.name}" is open: ${describeStore(this.store)}.`));
+  }
+}
+
 /** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
 export class IdempotencyRuntime {
   readonly operations = new OperationNames();
@@ -102,7 +117,7 @@ export class IdempotencyRuntime {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
     for (const [name, records] of settings.records)
-      this.backends.set(name, new NamedStore(name, records, (warning) => this.logger.warn(warning)));
+      this.backends.set(name, new RecordBackend(name, records, this.logger));
   }
 
   /**
@@ -142,6 +157,7 @@ export class IdempotencyRuntime {
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = recordKeyOf(idempotentCall);
+    const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
@@ -170,7 +186,7 @@ export class IdempotencyRuntime {
     if (this.closing.signal.aborted) throw new LockShutdownError(key);
 
     const turn = await this.queueFor(backend, recordKey).join(call);
-    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, callSite);
+    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, subject);
 
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
       this.leases.delete(lease);
@@ -184,25 +200,25 @@ export class IdempotencyRuntime {
         try {
           return storeIf ? storeIf(outcome) : byDefault;
         } catch (error) {
-          this.logger.error(`${callSite}: storeIf failed, so the default applies: ${printable(error)}`);
+          this.logger.error(`${subject}: storeIf failed, so the default applies: ${printable(error)}`);
           return byDefault;
         }
       },
-      encode: (outcome) => this.encode(outcome, recordKey, callSite),
+      encode: (outcome) => this.encode(outcome, recordKey, subject),
       record: async (content) => {
         const substitute = this.codec.encode(REFUSED, recordKey);
         const recorded = await lease.complete({ content, substitute, retain });
         const why = lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
         if (lease.lost)
-          this.logger.warn(`${callSite}: the lease expired, so another call with the same key may have run too.${why}`);
+          this.logger.warn(`${subject}: the lease expired, so another call with the same key may have run too.${why}`);
         if (recorded === undefined)
-          this.logger.error(`${callSite}: the record could not be stored, so a repeated call may run again.${why}`);
+          this.logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${why}`);
         if (recorded === substitute)
           this.logger.warn(
-            `${callSite}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
+            `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
               `Lower maxSize, or raise the store's limit.${why}`,
           );
-        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, callSite);
+        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, subject);
       },
       release: () => lease.release(),
     };
@@ -267,11 +283,15 @@ export class IdempotencyRuntime {
     return queue;
   }
 
-  /** Falls back to a record without an outcome, because the callback must not run again. */
-  private encode(outcome: StoredOutcome, key: string, callSite: string): string {
+  /**
+   * Falls back to a record without an outcome, because the callback must not run again.
+   *
+   * @param subject the call site and the key, for the log
+   */
+  private encode(outcome: StoredOutcome, key: string, subject: string): string {
     if (outcome.kind === 'not-replayable') {
       const reason = printable(outcome.reason);
-      this.logger.warn(`${callSite}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
+      this.logger.warn(`${subject}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
       return this.codec.encode(outcome, key);
     }
     const { maxSize } = this.settings;
@@ -280,17 +300,17 @@ export class IdempotencyRuntime {
       if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
       return this.codec.encode(outcome, key);
     } catch (error) {
-      return this.encode(notReplayable((error as Error).message), key, callSite);
+      return this.encode(notReplayable((error as Error).message), key, subject);
     }
   }
 
   /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
-  private decode(content: string, key: string, callSite: string): StoredOutcome {
+  private decode(content: string, key: string, subject: string): StoredOutcome {
     try {
       return this.codec.decode(content, key);
     } catch (error) {
       const reason = `its record cannot be read: ${(error as Error).message}`;
-      this.logger.warn(`${callSite}: a repeated call has failed, because ${printable(reason)}`);
+      this.logger.warn(`${subject}: a repeated call has failed, because ${printable(reason)}`);
       return notReplayable(reason);
     }
   }

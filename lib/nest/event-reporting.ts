@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import { Logger, type LoggerService } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/lock-events.js';
+import { describeStore } from '../core/engine/named-store.js';
 import { detailOf } from '../core/errors/index.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
@@ -35,7 +36,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   };
 
   events.on('storeOpened', ({ store, backend, description, guarantees }) => {
-    const what = description === undefined ? backend : `${backend}, ${description}`;
+    const what = describeStore({ name: backend, description });
     write('log', `The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
   });
   events.on('renewed', logRecovery);

@@ -56,7 +56,6 @@ describe('the command line', () => {
     expect(err).toContain('More keys are held than the 1 listed.');
 
     expect((await run(['inspect', 'cron', '--url', url])).out).toContain('shop-3:300');
-    expect(await run(['inspect', 'nobody', '--url', url])).toMatchObject({ status: 1, out: '"nobody" is free.\n' });
 
     const refused = await run(['release', 'cron', '--url', url], 'yes\n');
     expect(refused).toMatchObject({
@@ -115,10 +114,29 @@ describe('the command line', () => {
     expect((await run(['release', 'pool:1', '--url', url])).out).toContain('All 2 holders lose the lock.');
   });
 
+  it.each([
+    [['inspect', 'nobody'], 1, '"nobody" is free.'],
+    [['release', 'nobody'], 1, '"nobody" is free.'],
+    [['list'], 0, 'No key is held.'],
+    [['jobs'], 0, 'No tick is claimed. A claim expires after maxDelay + maxClockSkew.'],
+  ])('names the namespace when %j finds nothing', async (args, status, result) => {
+    const empty = sqliteStore({ filename: backend.filename, table: 'empty' });
+    await empty.open().finally(() => empty.close());
+    expect(await run([...args, '--url', url, '--options', '{"table":"empty"}'])).toMatchObject({
+      status,
+      out: expect.stringContaining(`${result}\nThe store is: sqlite, ${backend.filename}, table "empty". `),
+    });
+  });
+
+  it('names a table that does not exist, and advises against creating it', async () => {
+    const { status, err } = await run(['inspect', 'nobody', '--url', url, '--options', '{"table":"other"}']);
+    expect([status, err]).toEqual([2, expect.stringMatching(/"other".*change nothing on the server/)]);
+  });
+
   it('escapes control characters in keys and holders', async () => {
     await take('raw:\u001b[2J\n', 'shop\n1');
     expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
-    expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe('"free:\\u001b[2J" is free.\n');
+    expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toContain('"free:\\u001b[2J" is free.\n');
   });
 
   it.each(['inspect', 'release'])(

@@ -296,7 +296,11 @@ export interface LockStore {
   /** The name of the backend, such as `redis` or `sqlite`. Used in messages. */
   readonly name: string;
   readonly guarantees: StoreGuarantees;
-  /** The store's server for the start-up log, such as `db.internal:5432/shop`. Must not contain secrets. */
+  /**
+   * The server and the namespace of the locks, such as `cache.internal:6379, database 0, prefix "shop"`. It is read
+   * after `open()`, for the start-up log, and must not contain secrets. Two stores that do not share their locks should
+   * differ in it.
+   */
   readonly description?: string | undefined;
   /** The kinds of {@link LockMode} that the store supports. */
   readonly modes: readonly LockMode['kind'][];

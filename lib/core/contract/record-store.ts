@@ -41,6 +41,8 @@ export interface RecordWatch {
 export interface RecordStore {
   /** The backend's name, for messages. */
   readonly name: string;
+  /** The server and the namespace of the records, for the start-up log. See `LockStore.description`. */
+  readonly description?: string | undefined;
   /** Connects, and creates any missing tables or other objects. See `LockStore.open()`. */
   open(onRetry?: RetryListener): Promise<void>;
   /**

@@ -68,7 +68,7 @@ export interface LockEvents {
     readonly reason: 'claimed' | 'overlap' | 'late' | 'shutdown';
     readonly holder?: string | undefined;
   };
-  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its server. */
+  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace. */
   storeOpened: {
     readonly store: string;
     readonly backend: string;

@@ -39,8 +39,8 @@ export type Entered =
 export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> {
   /** The store's name: `etcd`, `zookeeper`. */
   readonly name: string;
-  /** The servers' addresses, for logs. It never contains credentials. */
-  readonly address: string;
+  /** The servers and the namespace of the locks, for logs. It never contains credentials. */
+  readonly description: string;
   /** The warnings of `open()` about a server on which locks can be lost. */
   readonly warnings?: readonly string[];
   /** Set by the store. Called when wake-ups stop working after `open()`, and when they work again. */

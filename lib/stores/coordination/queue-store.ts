@@ -85,7 +85,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     private readonly guardedSessions = new Set<S>(),
   ) {
     this.name = dialect.name;
-    this.description = dialect.address;
+    this.description = dialect.description;
     dialect.onWarning = (warning) => this.onWarning?.(warning);
     this.#lifecycle = new Lifecycle({
       name: dialect.name,

@@ -51,6 +51,8 @@ export interface MongodbSettings {
   readonly url: string;
   /** The hosts and the database, without credentials. */
   readonly address: string;
+  /** The address and the collection. */
+  readonly description: string;
   readonly database: string;
   readonly collection: string;
   /** Whether the start-up creates and tests the collection. Otherwise it must exist, and nothing is written. */
@@ -110,11 +112,13 @@ export function readMongodbOptions(
     throw optionError(callSite, `url names no database. Add it, as in ${EXAMPLE_URL}, or set the option database`);
   }
   const database = settings.database ?? databaseName(url.database, 'the database in url', callSite);
+  const address = `${url.hosts}/${database}`;
   return {
     ...settings,
     callSite,
     url: url.text,
-    address: `${url.hosts}/${database}`,
+    address,
+    description: `${address}, collection "${collection}"`,
     database,
     collection,
     createCollection: true,

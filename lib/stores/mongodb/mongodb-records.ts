@@ -51,10 +51,12 @@ const BATCH_WINDOW_MS = 20;
 
 class MongodbRecords implements RecordStore {
   readonly name = 'mongodb';
+  readonly description: string;
   readonly #leases: LeaseCollection<RecordDocument>;
   #nextBatch: RenewalBatch | undefined;
 
   constructor(settings: MongodbSettings) {
+    this.description = settings.description;
     this.#leases = new LeaseCollection(settings, {
       kind: 'record',
       projection: { owner: 1, fingerprint: 1, response: 1 },

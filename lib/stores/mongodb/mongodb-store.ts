@@ -104,7 +104,7 @@ class MongodbStore implements LockStore {
   readonly #leases: LeaseCollection<LockDocument>;
 
   constructor(settings: MongodbSettings) {
-    this.description = settings.address;
+    this.description = settings.description;
     this.#leases = new LeaseCollection(settings, {
       kind: 'lock',
       projection: PROJECTION,

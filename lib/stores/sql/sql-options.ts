@@ -151,7 +151,8 @@ export function addressOf(config: unknown, defaults: Address): string {
     ...parseAddress(String(given.uri ?? given.connectionString)),
   };
   const server = socketPath ?? `${host || defaults.host || 'localhost'}:${port || defaults.port}`;
-  return database ? `${server}/${database}` : String(server);
+  const name = database || defaults.database;
+  return name ? `${server}/${name}` : String(server);
 }
 
 function parseAddress(text: string): Address {

@@ -67,6 +67,10 @@ export class SqlRecords implements RecordStore {
     this.watch = listener && ((key, notify) => this.#watch(listener, key, notify));
   }
 
+  get description(): string {
+    return this.#runner.description;
+  }
+
   open(): Promise<void> {
     return this.#lifecycle.open();
   }

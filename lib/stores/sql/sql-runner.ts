@@ -31,6 +31,13 @@ export class SqlRunner {
     private readonly warn: (warning: string) => void,
   ) {}
 
+  /** The server, and the table once {@link setUp} has found its schema. */
+  get description(): string {
+    const { ddl, pool } = this.server;
+    const set = this.#verified?.set;
+    return set ? `${pool.address}, table ${ddl.quote(set, set.tables.lock)}` : pool.address;
+  }
+
   /**
    * Locates the tables, creates them if `createTable` is set, and verifies that they are usable.
    *

@@ -14,7 +14,7 @@ it.each<[MongodbOptions, string]>([
   [{ url: 'mongodb://%2Ftmp%2Fmongodb.sock/sh%C3%B6p' }, '%2Ftmp%2Fmongodb.sock/shöp'],
   [{ url: 'mongodb://db/admin', database: 'shop' }, 'db/shop'],
 ])('%j is described as %s', (options, description) => {
-  expect(mongodbStore(options).description).toBe(description);
+  expect(mongodbStore(options).description).toBe(`${description}, collection "distributed_lock"`);
 });
 
 it.each<[object, string]>([

@@ -45,6 +45,7 @@ export type EtcdClause = readonly [name: string, column: 'Create', comparator: '
 export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   readonly name = 'etcd';
   readonly address: string;
+  readonly description: string;
   warnings: readonly string[] = [];
   onWarning: ((warning: string) => void) | undefined;
   readonly #names: EtcdNames;
@@ -64,6 +65,7 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
       ? EtcdEndpoints.given(client)
       : EtcdEndpoints.own(hosts, (host) => this.#newClient(host), auth);
     this.address = this.#endpoints.address;
+    this.description = `${this.address}, prefix "${prefix}"`;
     this.#requests = new EtcdRequests(this.#endpoints, commandTimeout);
     this.#watches = new EtcdWatches(this.#endpoints, {
       interval: pollInterval,

@@ -39,6 +39,7 @@ export type ZookeeperClause = readonly [path: string, version: -1];
 export class ZookeeperDialect implements QueueDialect<ZookeeperSession, ZookeeperClause> {
   readonly name = 'zookeeper';
   readonly address: string;
+  readonly description: string;
   readonly #sessions: ZookeeperSessions;
   readonly #keyNodes: KeyNodes;
   readonly #entries: ZookeeperEntries;
@@ -46,6 +47,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   constructor(settings: ZookeeperSettings) {
     this.#sessions = new ZookeeperSessions(settings);
     this.address = this.#sessions.address;
+    this.description = `${this.address}, root "${settings.root}"`;
     this.#keyNodes = new KeyNodes(settings.root);
     this.#entries = new ZookeeperEntries(this.#sessions, this.#keyNodes);
   }

@@ -4,8 +4,8 @@ import { Lifecycle, type Opening } from '../../common/lifecycle.js';
 
 /** The resources that exist between a successful `open()` and `close()`. */
 export interface ClientResources {
-  /** The server's address, for messages. */
-  readonly address: string;
+  /** The servers and the namespace of the locks. */
+  readonly description: string;
   /** Problems in the server's configuration that can cause locks to be lost. */
   readonly warnings: readonly string[];
   readonly locks: {
@@ -35,7 +35,7 @@ export abstract class ClientStore<S extends ClientResources> {
   }
 
   get description(): string | undefined {
-    return this.lifecycle.current?.address;
+    return this.lifecycle.current?.description;
   }
 
   get warnings(): readonly string[] {

@@ -60,6 +60,7 @@ interface IoredisOptions {
   readonly sentinels?: readonly Address[];
   readonly sentinelCommandTimeout?: number;
   readonly keyPrefix?: string;
+  readonly db?: number;
 }
 
 interface NestedArguments {
@@ -143,6 +144,10 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
     const { host, port, path, name, sentinels, tls } = this.client.options as IoredisOptions;
     if (sentinels) return `sentinel ${name ?? ''}`;
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
+  }
+
+  get database(): number {
+    return (this.client.options as IoredisOptions).db ?? 0;
   }
 
   override listen(listener: ConnectionListener): () => void {

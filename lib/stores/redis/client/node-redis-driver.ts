@@ -20,6 +20,7 @@ const KEEP_ALIVE_MS = 10_000;
 interface NodeRedisOptions {
   /** It exists from node-redis 6.1 on. */
   readonly keyPrefix?: string | Buffer;
+  readonly database?: number;
   readonly socket?: {
     readonly host?: string;
     readonly port?: number;
@@ -80,6 +81,10 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   get address(): string {
     const { host, port, path, tls } = this.#options.socket ?? {};
     return path ?? `${host ?? 'localhost'}:${port ?? 6379}${tls ? ' (TLS)' : ''}`;
+  }
+
+  get database(): number {
+    return this.#options.database ?? 0;
   }
 
   get keyPrefix(): string | undefined {

@@ -73,6 +73,10 @@ export class RecoveringDriver implements RedisDriver {
     return this.#current.address;
   }
 
+  get database(): number | undefined {
+    return this.#current.database;
+  }
+
   get silenceHint(): string | undefined {
     return this.#current.silenceHint;
   }

@@ -52,6 +52,8 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   readonly ordered: boolean;
   /** The server's address, for messages. It never contains credentials. */
   readonly address: string;
+  /** The number of the selected database. Absent in a cluster, and if the client does not expose it. */
+  readonly database?: number | undefined;
   /** The library's name for the connection state, for messages. */
   readonly status: string;
   /** Advice for a connection attempt that gets no reply, if the client has a likely cause of its own. */
@@ -88,6 +90,14 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
  */
 export function reconnectDelay(attempt: number): number {
   return Math.min(attempt * 100, 2_000);
+}
+
+/** Describes where a client's keys are: its server, and the settings that separate them from other keys there. */
+export function describeClient({ address, database, keyPrefix }: RedisDriver): string {
+  const parts = [address];
+  if (database !== undefined) parts.push(`database ${database}`);
+  if (keyPrefix) parts.push(`keyPrefix "${keyPrefix}"`);
+  return parts.join(', ');
 }
 
 /** Resolves when every master has replied to a PING. */

@@ -6,7 +6,7 @@ import type { LeaseRequest } from '../../common/lease-hold.js';
 import { closeDriver, type ClientSource } from '../client/driver-factory.js';
 import type { RedisClient } from '../client/redis-client.js';
 import { keyPatternOf, RedisConnection, type CallOptions } from '../client/redis-connection.js';
-import type { RedisDriver } from '../client/redis-driver.js';
+import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { toLockError } from '../client/redis-errors.js';
 import { wholeMs, type RedisScript } from '../client/redis-script.js';
 import { clusteredArgument, renewScript } from '../client/common-scripts.js';
@@ -110,6 +110,10 @@ export class RedlockNode {
 
   get address(): string {
     return this.driver.address;
+  }
+
+  get description(): string {
+    return describeClient(this.driver);
   }
 
   /** Whether the node has passed its start-up check and is responsive. */

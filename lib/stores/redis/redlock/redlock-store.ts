@@ -212,8 +212,8 @@ class RedlockResources implements ClientResources {
     }
   }
 
-  get address(): string {
-    return this.nodes.map(({ address }) => address).join(', ');
+  get description(): string {
+    return [...this.nodes.map(({ description }) => description), `prefix "${this.settings.prefix}"`].join('; ');
   }
 
   async close(reason: LockStoreError): Promise<void> {

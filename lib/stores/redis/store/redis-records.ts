@@ -143,6 +143,10 @@ class RedisRecords implements RecordStore {
     });
   }
 
+  get description(): string | undefined {
+    return this.#lifecycle.current?.server.description;
+  }
+
   open(onRetry?: RetryListener): Promise<void> {
     return this.#lifecycle.open(onRetry);
   }

@@ -5,7 +5,7 @@ import { crashWarning } from '../../common/store-warnings.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
 import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
-import type { RedisDriver } from '../client/redis-driver.js';
+import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import {
   detectHashSlots,
@@ -78,6 +78,10 @@ export class RedisServer {
       driver.destroy();
       throw error;
     }
+  }
+
+  get description(): string {
+    return `${describeClient(this.driver)}, prefix "${this.settings.prefix}"`;
   }
 
   /** @param nameOf returns the name in Redis of a key that the store's user may access */

@@ -174,8 +174,8 @@ class RedisResources implements ClientResources {
     this.locks = new RedisLocks(connection, keys, () => (subscriptions.isLive ? this.#notified : polling), replicas);
   }
 
-  get address(): string {
-    return this.server.driver.address;
+  get description(): string {
+    return this.server.description;
   }
 
   get clustered(): boolean {

@@ -62,7 +62,6 @@ const NO_TICKET: Refused = { granted: false, ahead: 0, queued: false };
 export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
-  readonly description: string;
   onWarning: ((warning: string) => void) | undefined;
   readonly #lifecycle: Lifecycle<Opened>;
   readonly #runner: SqlRunner;
@@ -87,13 +86,16 @@ export class ServerTable implements LockTable {
       expiry: 'lease',
       wakeUp: options.wakeUp,
     };
-    this.description = server.pool.address;
     this.#lifecycle = new Lifecycle({
       name: server.name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
       dispose: () => this.#runner.close(),
     });
     this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal, (warning) => this.onWarning?.(warning));
+  }
+
+  get description(): string {
+    return this.#runner.description;
   }
 
   get warnings(): readonly string[] {

@@ -39,7 +39,6 @@ const MAX_RENEWAL_BATCH = 500;
 export class SqlStore implements LockStore {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
-  readonly description: string | undefined;
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
   onWarning: ((warning: string) => void) | undefined;
 
@@ -60,7 +59,6 @@ export class SqlStore implements LockStore {
   ) {
     this.name = table.name;
     this.guarantees = table.guarantees;
-    this.description = table.description;
     this.#shared = new SharedLocks(table);
     this.#releaser = this.#releaserOf(table);
     this.#sharedReleaser = this.#releaserOf(this.#shared);
@@ -68,6 +66,10 @@ export class SqlStore implements LockStore {
     table.onWarning = warn;
     if (waiters.listener) waiters.listener.onWarning = warn;
     this.#sweeper = new Sweeper(() => table.sweep(), warn);
+  }
+
+  get description(): string | undefined {
+    return this.table.description;
   }
 
   get warnings(): readonly string[] {

@@ -125,7 +125,11 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
     ...settings,
     schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', callSite),
     source,
-    address: addressOf(clientOptions, { host: process.env['PGHOST'], port: process.env['PGPORT'] || 5432 }),
+    address: addressOf(clientOptions, {
+      host: process.env['PGHOST'],
+      port: process.env['PGPORT'] || 5432,
+      database: process.env['PGDATABASE'],
+    }),
     tables,
     channel: tables.lock,
     poolSize,

@@ -37,6 +37,7 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
   const records: RecordStore = {
     name: 'sqlite',
+    description: settings.description,
     open: () => connection.open(),
     acquire: (key, owner, fingerprint, ttl) => connection.run((table) => table.acquire(key, owner, fingerprint, ttl)),
     complete: (key, owner, response, ttl) =>

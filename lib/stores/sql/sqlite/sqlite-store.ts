@@ -31,7 +31,7 @@ function createStore(settings: SqliteSettings): LockStore {
   const lockTable: LockTable = {
     name: 'sqlite',
     guarantees: GUARANTEES,
-    description: settings.filename,
+    description: settings.description,
     open: () => connection.open(),
     acquire: (acquisition, ticketLife) => connection.run((table) => table.acquire(acquisition, ticketLife)),
     poll: (acquisition, ticketLife) => connection.run((table) => table.poll(acquisition, ticketLife)),
