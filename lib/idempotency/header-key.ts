@@ -12,7 +12,8 @@ export interface HeaderKeyOptions {
   /**
    * The owner of a key: a function of the Express or Fastify request that returns, for example, the user's id. If it
    * returns none, the request is refused with status 400, and if it throws, the request fails with that error. With
-   * `'global'`, every client that sends a key receives that key's response.
+   * `'global'`, every client that sends a key receives that key's response. The owner is stored and can be logged, so
+   * it must not be a secret, such as an API key.
    */
   readonly scope: 'global' | ((request: never) => string | number | undefined | Promise<string | number | undefined>);
   /**
@@ -62,7 +63,8 @@ const RULES = {
  * Makes `@Idempotent()` on a route handler read its key from a request header, usually `Idempotency-Key`.
  *
  * A final 4xx response is recorded, because a client can retry with a new key. The sender of a webhook cannot, so give
- * such a route `storeIf: ({ error, status = 200 }) => !error && status < 400`, and verify the signature in a guard.
+ * such a route `storeIf: ({ error, status = 200 }) => !error && status < 400`, and verify the signature in a guard. Add
+ * `fingerprint: () => null`, or a redelivery with a new timestamp in its body is refused with status 422.
  *
  * @throws LockOptionsError if `scope` is missing
  */

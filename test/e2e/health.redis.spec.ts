@@ -2,8 +2,9 @@ import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Inject, Module, Query, type INestApplication, type LoggerService } from '@nestjs/common';
 import { HealthCheck, HealthCheckService, TerminusModule, type HealthCheckResult } from '@nestjs/terminus';
 import { Test } from '@nestjs/testing';
+import { Redis } from 'ioredis';
 import type { AddressInfo } from 'node:net';
-import { LockModule, type LockModuleOptions } from '../../lib/index.js';
+import { LockModule, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
@@ -83,6 +84,14 @@ describe('LockHealthIndicator', () => {
 
   const up = (backend: string) => ({ status: 'up', backend, responseTime: expect.any(Number) });
   const down = (backend: string, reason: unknown) => ({ ...up(backend), status: 'down', reason });
+
+  it('stays up when the store refuses writes, as the guide warns', async () => {
+    await start({ store: redis() });
+    const admin = new Redis(server.url, { password: PASSWORD });
+    await admin.config('SET', 'maxmemory', 1).finally(() => admin.disconnect());
+    await expect(app.get(LockService).acquire('key', { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await check()).toMatchObject({ status: 200 });
+  });
 
   it('is up while every store responds, down during an outage of one, and up again afterwards', async () => {
     await start({ stores: { default: memoryStore(), jobs: redis() } });

@@ -24,10 +24,12 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/hosted-services.md': `declare const url: string; declare const fetchToken: () => Promise<string>;
     declare const logger: { warn(text: string): void };`,
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource;',
+  'docs/zh/idempotency.md': 'declare const dataSource: DataSource;',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
-    declare class Mailer { sendCode(userId: number): Promise<void> }`,
+    declare class Mailer { sendCode(userId: number): Promise<void> }
+    declare class SmsGateway { send(text: string): Promise<void> }`,
   'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
@@ -44,7 +46,7 @@ const GIVEN: Readonly<Record<string, string>> = {
 };
 
 /** The pages whose first example is a whole file, which takes nothing for granted. */
-const OPENS_WITH_FILE = /^docs\/(guides\/.+|stores\/.+|zh\/(jobs|mysql|production|redis))\.md$/;
+const OPENS_WITH_FILE = /^docs\/(guides\/.+|stores\/.+|zh\/(idempotency|jobs|mysql|production|redis))\.md$/;
 const all = examples('ts');
 const wholeFiles = all
   .filter(({ file }, index) => OPENS_WITH_FILE.test(file) && all[index - 1]?.file !== file)
@@ -77,7 +79,7 @@ const preludeNames = ts
 /** A part of an example as a file, each of its lines where it is in the page. */
 function fileOf({ file, line }: Example, fragment: Fragment): string {
   // The Chinese store pages have the same examples as the English ones.
-  const given = (GIVEN[file.replace('docs/zh/', 'docs/stores/')] ?? '').replaceAll('\n', ' ');
+  const given = (GIVEN[file] ?? GIVEN[file.replace('docs/zh/', 'docs/stores/')] ?? '').replaceAll('\n', ' ');
   const used = new Set(`${given} ${fragment.body}`.match(/\b[A-Za-z_]\w+\b/g));
   const imported = new Set(fragment.imports.match(/\b[A-Za-z_]\w+\b/g));
   const names = preludeNames.filter((name) => used.has(name) && !imported.has(name));
@@ -138,7 +140,7 @@ it('each other example of the documentation is valid TypeScript', () => {
   expect(sources.length).toBeGreaterThan(40);
 }, 120_000);
 
-const guides = pages().filter(({ file }) => /^docs\/(guides\/.+|zh\/(jobs|production))\.md$/.test(file));
+const guides = pages().filter(({ file }) => /^docs\/(guides\/.+|zh\/(idempotency|jobs|production))\.md$/.test(file));
 
 it.each(guides)('$file opens with code, after at most two sentences and no list or table', ({ text }) => {
   expect(text).toContain('\n```ts\n');

@@ -40,6 +40,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts and test/package/scaffold.redis.spec.ts',
   'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
+  'docs/reference/transaction-interceptors.md': 'test/integration/docs/postgres.transactions.spec.ts',
   'docs/guides/sql-libraries.md': 'test/package, test/integration/libraries and postgres.adapter.spec.ts here',
   'docs/stores/mongodb.md': 'test/integration/docs/mongodb.spec.ts',
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',

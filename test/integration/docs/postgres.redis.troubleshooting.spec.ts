@@ -5,6 +5,7 @@ import {
   Controller,
   Injectable,
   Logger,
+  Param,
   Post,
   RequestTimeoutException,
   UseInterceptors,
@@ -17,7 +18,7 @@ import { Redis } from 'ioredis';
 import { once } from 'node:events';
 import { from, mergeMap, race, throwError } from 'rxjs';
 import request from 'supertest';
-import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
+import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
 import {
   DistributedLock,
   LockService,
@@ -26,6 +27,7 @@ import {
   type LockModuleOptions,
   type LockOptions,
 } from '../../../lib/index.js';
+import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { manualClock, testLocks } from '../../../lib/testing/index.js';
@@ -119,6 +121,30 @@ function route(body: () => Promise<unknown> = async () => undefined, ...decorato
 
 const post = async (app: INestApplication) => print((await request(app.getHttpServer()).post('/')).text);
 
+/** Starts an application with two idempotent routes, and returns a function that sends a request. */
+async function startRefunds(work: () => Promise<unknown> = async () => undefined) {
+  @Controller()
+  class RefundsController {
+    @Post('refunds/:orderId')
+    @Idempotent('refund:<orderId>', { wait: 0 })
+    async refund(@Param('orderId') orderId: string) {
+      return { orderId, result: await work() };
+    }
+
+    @Post('refunds')
+    @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+    async create() {}
+  }
+  const imports = [IdempotencyModule.forRoot({ records: memoryRecords(), maxSize: 1_000 })];
+  const app = await start({ imports, controllers: [RefundsController] });
+  await app.listen(0, '127.0.0.1');
+  return async (path: string, body?: object) => {
+    const response = await request(app.getHttpServer()).post(path).set('Idempotency-Key', 'k').send(body);
+    print(response.text);
+    return response.status;
+  };
+}
+
 function orderService(key = 'order:<orderId>', options: Pick<LockOptions, 'wait'> = {}) {
   @Injectable()
   class OrderService {
@@ -179,7 +205,7 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     },
   ],
   [
-    /the record store/,
+    /the record store \(/,
     async () => {
       const redis = await started(RedisServer.start());
       const app = await start({ imports: [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })] });
@@ -210,6 +236,32 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       const nested = route(() => locks.withLock(KEY, { wait: '10ms' }, async () => undefined));
       const { app, locks } = await startLocks({}, nested);
       await post(app);
+    },
+  ],
+  [
+    /"statusCode":409/,
+    async () => {
+      const work = new Gate();
+      const send = await startRefunds(() => work.pass());
+      const first = send('/refunds/7');
+      await work.reached;
+      await send('/refunds/7');
+      work.open();
+      await first;
+    },
+  ],
+  [
+    /repeated calls will fail/,
+    async () => {
+      const send = await startRefunds(async () => 'x'.repeat(1_000));
+      expect([await send('/refunds/7'), await send('/refunds/7')]).toEqual([201, 410]);
+    },
+  ],
+  [
+    /"statusCode":422/,
+    async () => {
+      const send = await startRefunds();
+      for (const timestamp of [1, 2]) await send('/refunds', { timestamp });
     },
   ],
   [
@@ -349,7 +401,14 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       await app.close();
     },
   ],
-  [/is open: redis/, () => startOnRedis()],
+  [/The store "default" is open: redis/, () => startOnRedis()],
+  [
+    /The record store "default" is open/,
+    async () => {
+      const { url } = await started(RedisServer.start());
+      await start({ imports: [IdempotencyModule.forRoot({ records: redisRecords({ url }) })] });
+    },
+  ],
   [/is open: memory/, () => startLocks()],
   [
     /^KEY |^order:7 /,
@@ -357,6 +416,13 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       const { locks, redis } = await startOnRedis();
       await locks.acquire(KEY);
       print(await cliOutput('inspect', KEY, '--url', redis.url));
+    },
+  ],
+  [
+    /is free\.$|^The store is:/,
+    async () => {
+      const { redis } = await startOnRedis();
+      print(Reflect.get(await failureOf(cliOutput('inspect', KEY, '--url', redis.url)), 'stdout'));
     },
   ],
   [
@@ -383,6 +449,12 @@ describe('the package prints', () => {
     await scenarios[0]![1]();
     expect(printed.map(normalized)).toContainEqual(expect.stringMatching(outputPattern(normalized(line))));
   });
+});
+
+it('an instance does not start while Redis is full', async () => {
+  const { redis, client } = await startOnRedis();
+  await client.config('SET', 'maxmemory', 1);
+  await expect(startLocks({ store: redisStore({ url: redis.url }), startupTimeout: 0 })).rejects.toThrow('OOM');
 });
 
 it('every scenario belongs to a quoted line', () => {

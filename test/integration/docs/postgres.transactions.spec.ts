@@ -1,4 +1,4 @@
-// Runs the forms of docs/guides/transactions.md under contention. The traps serve as controls.
+// Runs the forms of the pages on transactions and their interceptors under contention. The traps serve as controls.
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { EntitySchema, MikroORM, RequestContext } from '@mikro-orm/postgresql';
 import * as common from '@nestjs/common';
@@ -23,6 +23,7 @@ const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, Transactional, TransactionHost } = await import('@nestjs-cls/transactional');
 const { TransactionalAdapterTypeOrm } = await import('@nestjs-cls/transactional-adapter-typeorm');
 
+const PAGES = ['docs/guides/transactions.md', 'docs/reference/transaction-interceptors.md'];
 const POOL_SIZE = 3;
 /** The balance covers one withdrawal. */
 const AMOUNT = 60;
@@ -72,9 +73,7 @@ type Edit = (code: string) => string;
 
 /** Returns the class of the first example that contains `text`, or a class with its method. */
 async function load(text: string, edit: Edit = (code) => code, given: object = {}): Promise<common.Type> {
-  const example = examples('ts').find(
-    ({ file, code }) => file === 'docs/guides/transactions.md' && code.includes(text),
-  )!;
+  const example = examples('ts').find(({ file, code }) => PAGES.includes(file) && code.includes(text))!;
   const scope = {
     ...{ ...common, APP_INTERCEPTOR, defer, lastValueFrom, DataSource, Transactional, Account },
     ...{ DistributedLock, LockInterceptor, LockKey, ...given },
@@ -155,7 +154,7 @@ describe('the two forms', () => {
     expect(await twoCalls(inTransaction)).toEqual(ONCE);
   });
 
-  it('do not exclude each other', async () => {
+  it('pay twice if they are mixed', async () => {
     expect((await race([await lockThenBegin(), inTransaction])).outcomes).toEqual(TWICE);
   });
 

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { getQueueToken, type WorkerHost } from '@nestjs/bullmq';
 import { Test } from '@nestjs/testing';
 import { Queue } from 'bullmq';
+import { setTimeout } from 'node:timers/promises';
 import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
@@ -22,13 +23,13 @@ afterAll(async () => {
 });
 
 async function start({ service, processor }: { service?: Edits; processor?: Edits } = {}): Promise<WorkerHost> {
+  return startWith(await guide.providers(service), processor);
+}
+
+async function startWith(providers: object, processor?: Edits): Promise<WorkerHost> {
   // With two attempts, the cases fail if a temporary error uses one.
   const edits = { 'redis://localhost:6379': broker.url, '5_000': '50', 'attempts: 10': 'attempts: 2', ...processor };
-  const { PaymentsModule, PaymentsProcessor } = await guide.run(
-    'class PaymentsProcessor',
-    await guide.providers(service),
-    edits,
-  );
+  const { PaymentsModule, PaymentsProcessor } = await guide.run('class PaymentsProcessor', providers, edits);
   return (await guide.start(PaymentsModule!)).get(PaymentsProcessor!);
 }
 
@@ -54,6 +55,15 @@ describe('the BullMQ processor', () => {
       providers: [classes['PaymentsProcessor']!, { provide: providers.InvoiceService, useValue: {} }],
     }).compile();
     await expect(module.close()).resolves.toBeUndefined();
+  });
+
+  it('ends a job whose provider does not reply, and frees its order', async () => {
+    const providers = await guide.providers({ '10_000': '20' });
+    const sendInvoice = (_order: object, { signal }: { signal: AbortSignal }) => setTimeout(60_000, 0, { signal });
+    Object.assign(providers.Billing.prototype as object, { sendInvoice });
+    await startWith(providers);
+    await publish(payments('ab'));
+    await until(async () => (await queue.getFailedCount()) === 2);
   });
 
   it('control: without the delay, contention uses up the attempts', async () => {

@@ -21,6 +21,7 @@ beforeAll(async () => {
 afterAll(() => server.stop());
 
 it.each([
+  ['your own `SET NX` lock', 'lock:order:7'],
   ['redlock', 'order:7'],
   ['redis-semaphore', 'mutex:order:7'],
   ['murlock', 'Example:pay:7'],

@@ -15,8 +15,17 @@ import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import type { IncomingMessage } from 'node:http';
 import request from 'supertest';
-import { DistributedLock, lockKey, LockModule, LockService } from '../../../lib/index.js';
+import {
+  DistributedLock,
+  isLockError,
+  lockKey,
+  LockModule,
+  LockService,
+  LockUnavailableError,
+} from '../../../lib/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { testLocks } from '../../../lib/testing/index.js';
+import { TestServices } from '../../support/test-services.js';
 import { examples, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -25,19 +34,21 @@ import { until } from '../../support/time.js';
 class Catalog {}
 class Carts {}
 class Mailer {}
+class SmsGateway {}
 const NEST = { Controller, Injectable, Module, Param, ParseIntPipe, Post, Req, UseGuards };
-const SCOPE = { ...NEST, DistributedLock, lockKey, LockModule, LockService, redisStore, Redis, Catalog, Carts, Mailer };
+const DEPENDENCIES = { Redis, Catalog, Carts, Mailer, SmsGateway };
+const SCOPE = { ...NEST, ...DEPENDENCIES, DistributedLock, isLockError, lockKey, LockModule, LockService, redisStore };
 
 let server: RedisServer;
 let redis: Redis;
-let apps: INestApplication[] = [];
+const apps: INestApplication[] = [];
 
 beforeAll(async () => {
   server = await RedisServer.start();
   redis = new Redis(server.url);
 });
 afterEach(async () => {
-  await Promise.all(apps.map((app) => app.close()));
+  await Promise.all(apps.splice(0).map((app) => app.close()));
   await redis.flushall();
 });
 afterAll(async () => {
@@ -45,15 +56,15 @@ afterAll(async () => {
   await server.stop();
 });
 
-/** Starts two applications with the class of that name from the page, and a mock of its dependency. */
-async function start(name: string, provide: Type, useValue: object): Promise<Type> {
-  const example = examples('ts').find(
-    ({ file, code }) => file === 'docs/guides/recipes.md' && code.includes(`class ${name} `),
-  )!;
+const exampleWith = (text: string) =>
+  examples('ts').find(({ file, code }) => file === 'docs/guides/recipes.md' && code.includes(text))!;
+
+/** Starts applications with the class of that name from the page, and a mock of its dependency. */
+async function start(name: string, provide: Type, useValue: object, instances = 2): Promise<Type> {
+  const example = exampleWith(`class ${name} `);
   const recipe = (await (runnable(example, SCOPE) as () => Promise<Record<string, Type>>)())[name]!;
   const isController = name.endsWith('Controller');
-  apps = [];
-  while (apps.length < 2) {
+  while (apps.length < instances) {
     const module = await Test.createTestingModule({
       imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }) })],
       controllers: isController ? [recipe] : [],
@@ -63,7 +74,8 @@ async function start(name: string, provide: Type, useValue: object): Promise<Typ
       .compile();
     const app = module.createNestApplication();
     app.use((request: IncomingMessage, _response: unknown, next: () => void) => {
-      Object.assign(request, { user: { id: Number(request.headers['x-user']) } });
+      const id = Number(request.headers['x-user']);
+      Object.assign(request, { user: { id, tenantId: `tenant-${id}` } });
       next();
     });
     apps.push(app);
@@ -95,6 +107,63 @@ it('the transfer recipe holds both keys, and opposite transfers do not deadlock'
 
   const opposite = () => [services[0]!.transfer('1', '2', 10), services[1]!.transfer('2', '1', 10)];
   await Promise.all(Array.from({ length: 10 }, opposite).flat());
+});
+
+it('the tenant recipe locks the same ID separately for each tenant', async () => {
+  await start('InvoicesController', Carts, {}, 1);
+  const keys: string[] = [];
+  apps[0]!.get(LockService).on('acquired', ({ key }) => void keys.push(key));
+  for (const user of [OWNER, STRANGER]) await post(0, '/invoices/1/send', user).expect(201);
+  expect(keys).toEqual(['invoice:tenant-7:1', 'invoice:tenant-8:1']);
+});
+
+it('the rate limit starts five calls a second across three instances', async () => {
+  const { open, opened } = gate();
+  const starts: number[] = [];
+  const send = () => {
+    if (starts.push(performance.now()) === 5) open();
+    return opened;
+  };
+  const recipe = await start('SmsService', SmsGateway, { send }, 3);
+  const startedAt = performance.now();
+  await Promise.all(Array.from({ length: 11 }, (_, index) => apps[index % 3]!.get(recipe).send('hello')));
+  // Timers can fire slightly early.
+  expect(starts[5]! - startedAt).toBeGreaterThan(990);
+  expect(starts[10]! - startedAt).toBeGreaterThan(1_980);
+});
+
+describe('the optional lock', () => {
+  const services = new TestServices();
+  afterEach(() => services.close());
+
+  async function optionalLock() {
+    const example = exampleWith('function withOptionalLock');
+    const code = `${example.code.replace("'2s'", '0')}return withOptionalLock;`;
+    type Recipe = (locks: LockService, key: string, work: () => Promise<unknown>) => Promise<unknown>;
+    const recipe = await (runnable({ ...example, code }, SCOPE) as () => Promise<Recipe>)();
+    const store = testLocks();
+    const locks = services.start(store);
+    return { store, locks, run: (work: () => Promise<unknown>) => recipe(locks, 'fill', work) };
+  }
+
+  it('is held during the work, and refuses a second call', async () => {
+    const { run, locks } = await optionalLock();
+    await expect(run(() => run(async () => 'second'))).rejects.toThrow();
+    expect(await locks.inspect('fill')).toBeUndefined();
+  });
+
+  it('runs the work when the store is down', async () => {
+    const { run, store } = await optionalLock();
+    store.unavailable();
+    expect(await run(async () => 'filled')).toBe('filled');
+  });
+
+  it('does not repeat work that fails with the same error', async () => {
+    const { run } = await optionalLock();
+    const work = jest.fn(() => Promise.reject(new LockUnavailableError('an inner lock has failed')));
+    await expect(run(work)).rejects.toBeInstanceOf(LockUnavailableError);
+    expect(work).toHaveBeenCalledTimes(1);
+  });
 });
 
 describe('the cache recipe', () => {

@@ -33,6 +33,8 @@ const cleanUps = useCleanUps();
 const markPaid = jest.fn<(orderId: string) => Promise<void>>();
 let redis: Awaited<ReturnType<typeof sharedRedis>>;
 let id: string;
+/** Each delivery has another body, as if it contained a timestamp. */
+let attempt = 0;
 
 beforeAll(async () => {
   redis = await sharedRedis();
@@ -66,7 +68,7 @@ async function start(...interceptors: NestInterceptor[]): Promise<INestApplicati
 }
 
 async function deliver(app: INestApplication, secret = SECRET, path = '/webhooks/payments'): Promise<number> {
-  const [body, now] = [JSON.stringify({ id, orderId: '7' }), new Date()];
+  const [body, now] = [JSON.stringify({ id, orderId: '7', attempt: attempt++ }), new Date()];
   const { status } = await request(app.getHttpServer())
     .post(path)
     .type('json')

@@ -48,6 +48,7 @@ const setUp: Record<Dialect, () => Promise<void>> = {
       ...postgresSchema(),
       ...postgresSchema({ feature: 'transaction' }),
       ...postgresSchema({ feature: 'once' }),
+      ...postgresSchema({ feature: 'records' }),
     ])
       await client.query(sql);
   },
@@ -65,6 +66,7 @@ const setUp: Record<Dialect, () => Promise<void>> = {
       'SET sql_safe_updates = ON',
       ...mysqlSchema({ feature: 'transaction' }),
       ...mysqlSchema({ feature: 'once' }),
+      ...mysqlSchema({ feature: 'records' }),
     ])
       await connection.query(sql);
     databases.mysql = async (sql, values = []) => {
@@ -86,7 +88,7 @@ afterAll(async () => {
 const sqlBlocks = examples('sql');
 
 it('says of each block of SQL whose it is', () => {
-  // sqlite.large-tables.spec.ts runs those of SQLite.
+  // sqlite.large-tables.spec.ts and stores.spec.ts run those of SQLite.
   const unknown = sqlBlocks.filter(({ info }) => !['postgres', 'mysql', 'sqlite'].includes(info));
   expect(unknown.map(({ file, line }) => `${file}:${line}`)).toEqual([]);
   expect(sqlBlocks.length).toBeGreaterThan(5);

@@ -72,7 +72,7 @@ export function documentedCleanUps(dialect: string): string[] {
   const found = examples('sql')
     .filter(({ info }) => info === dialect)
     .flatMap(({ code }) => statements(code))
-    .filter((text) => /^DELETE/m.test(text));
+    .filter((text) => /^DELETE/m.test(text) && text.includes('LIMIT'));
   expect(found).not.toEqual([]);
   return found;
 }

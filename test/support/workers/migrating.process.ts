@@ -1,7 +1,7 @@
 // Runs the examples of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis
 // meanwhile. Not in Jest, which cannot load Nest 12 from the CommonJS of these packages.
 import 'reflect-metadata';
-import { Injectable } from '@nestjs/common';
+import { ConflictException, Injectable } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redis } from 'ioredis';
 import { DistributedLock, LockModule, LockService } from 'nestjs-distributed-lock';
@@ -58,6 +58,9 @@ async function runOld(name: string, scope: Record<string, unknown>): Promise<voi
   await (runnable(below(name)[0]!, { redis, ...scope }) as any).call({ shop: shopFor(`${name}, old`) });
 }
 
+const SET_NX = 'your own `SET NX` lock';
+await runOld(SET_NX, { ConflictException });
+
 // Both versions of redlock, and instances of our own beside them.
 const Redlock5 = load('redlock-5').default;
 await runOld('redlock', { Redlock: Redlock5 });
@@ -109,7 +112,7 @@ await new GivesUp().pay().catch(() => undefined);
 await redis.ping();
 seen['nestjs-simple-redis-lock keeps the lock of another call'] = (await redis.exists('lock:busy')) === 1;
 
-for (const name of ['redlock', 'redis-semaphore', 'murlock', 'nestjs-simple-redis-lock']) await runNew(name);
+for (const name of [SET_NX, 'redlock', 'redis-semaphore', 'murlock', 'nestjs-simple-redis-lock']) await runNew(name);
 await app.close();
 console.log(JSON.stringify(seen));
 process.exit();

@@ -72,6 +72,7 @@ it('Chinese pages mark each link to an English page', () => {
 it.each([
   ['README.md', 'README-zh-CN.md'],
   ['docs/tutorial.md', 'docs/zh/tutorial.md'],
+  ['docs/guides/idempotency.md', 'docs/zh/idempotency.md'],
 ])('%s and %s have the same examples, but for their comments', (english, chinese) => {
   const examplesOf = (file: string) =>
     blocksOf({ file, text: readFileSync(file, 'utf8') }).map(({ code }) =>

@@ -22,9 +22,10 @@ describe('an @Idempotent template that reads a header', () => {
   });
 
   it('is refused with an error that shows the webhook form of the guide', () => {
-    const [storeIf] = /storeIf: .* < 400/.exec(readFileSync('docs/guides/idempotency.md', 'utf8'))!;
+    const guide = readFileSync('docs/guides/idempotency.md', 'utf8');
+    const [, fingerprint, storeIf] = /(fingerprint: .*?), \/\/.*\s+(storeIf: .* < 400)/.exec(guide)!;
     expect(define('pay:<ctx.headers.webhook-id>')).toThrow(
-      `verify the signature in a guard, and use @Idempotent(header('webhook-id', { scope: 'global', required: true }), { ${storeIf} })`,
+      `verify the signature in a guard, and use @Idempotent(header('webhook-id', { scope: 'global', required: true }), { ${fingerprint}, ${storeIf} })`,
     );
   });
 

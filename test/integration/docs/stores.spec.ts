@@ -1,0 +1,262 @@
+// What the troubleshooting page promises of every store: the start-up log and the command-line tool name its namespace,
+// and the statements of the reference delete one of its records.
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import Database from 'better-sqlite3';
+import { MongoClient } from 'mongodb';
+import mysql from 'mysql2/promise';
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { IdempotencyModule, Idempotent, type RecordStore } from '../../../lib/idempotency/index.js';
+import { LockModule, type LockStore } from '../../../lib/index.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
+import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { cliOutput } from '../../support/cli.js';
+import { examples, statements } from '../../support/documentation.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
+import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
+
+const cleanUps = useCleanUps();
+const TIMEOUTS = { commandTimeout: '20s' } as const;
+
+function describeOn<Server extends { stop(): unknown }>(
+  name: Parameters<typeof hasServer>[0],
+  start: () => Promise<Server>,
+  tests: (server: () => Server) => void,
+): void {
+  if (!hasServer(name)) return;
+  describe(name, () => {
+    let server: Server;
+    beforeAll(async () => void (server = await start()), 90_000);
+    afterAll(async () => void (await server.stop()));
+    tests(() => server);
+  });
+}
+
+@Injectable()
+class Refunds {
+  readonly runs: number[] = [];
+
+  @Idempotent('refund:<orderId>')
+  async refund(orderId: number): Promise<void> {
+    this.runs.push(orderId);
+  }
+}
+
+/** Starts an application. `opened` is what its log says of the store, from the name of the backend on. */
+async function start(store: LockStore | RecordStore) {
+  const log = jest.fn<(line: string) => void>();
+  const metadata =
+    'forceRelease' in store
+      ? { imports: [LockModule.forRoot({ store })] }
+      : { imports: [IdempotencyModule.forRoot({ records: store })], providers: [Refunds] };
+  const module = Test.createTestingModule(metadata).setLogger({ ...silent, log });
+  const app = await (await module.compile()).init();
+  cleanUps.push(() => app.close());
+  const opened = log.mock.calls.flatMap(([line]) => / is open: (.+?)\.(?: Its locks|$)/.exec(line)?.[1] ?? []).join();
+  return { app, opened };
+}
+
+async function expectLogged(store: LockStore | RecordStore, description: string): Promise<void> {
+  expect((await start(store)).opened).toBe(description);
+}
+
+/** Expects the same description from an application and from the command-line tool. */
+async function expectNamed(store: LockStore, url: string, options: object, description: string): Promise<void> {
+  await expectLogged(store, description);
+  expect(await cliOutput('list', '--url', url, '--options', JSON.stringify(options))).toContain(`: ${description}. `);
+}
+
+const documented = (language: string, info = ''): string =>
+  examples(language).find(
+    (each) => each.file === 'docs/reference/idempotency.md' && each.info === info && each.code.includes('refund:7'),
+  )!.code;
+const linesOf = (code: string): string[] => code.split('\n').filter((line) => line !== '' && !line.startsWith('//'));
+
+/** @param run executes a statement, and returns the values by which it identifies the records that it has found */
+async function expectDeletion(
+  records: RecordStore,
+  [find, remove]: readonly string[],
+  run: (statement: string) => Promise<unknown[]>,
+): Promise<void> {
+  const refunds = (await start(records)).app.get(Refunds);
+  const refundAll = async (): Promise<void> => {
+    for (const orderId of [7, 8, 70]) await refunds.refund(orderId);
+  };
+  await refundAll();
+  const found = await run(find!);
+  expect(found).toHaveLength(2);
+  expect(found.filter((value) => remove!.includes(`'${String(value)}'`))).toHaveLength(1);
+  await run(remove!);
+  await refundAll();
+  expect(refunds.runs).toEqual([7, 8, 70, 7]);
+}
+
+describeOn(
+  'redis',
+  () => RedisServer.start(),
+  (server) => {
+    const address = (): string => `127.0.0.1:${server().port}`;
+
+    it('names the database and the prefix', async () => {
+      const [url, options] = [`${server().url}/2`, { prefix: 'shop' }];
+      const description = `redis, ${address()}, database 2, prefix "shop"`;
+      await expectNamed(redisStore({ url, ...options }), url, options, description);
+      await expectLogged(redisRecords({ url, ...options }), description);
+    });
+
+    it.each(clientFamilies)('names the database and the keyPrefix of a client of $name', async (family) => {
+      const keyPrefix = family.prefixes ? 'app:' : undefined;
+      const { client, close } = await family.connect({ url: server().url, db: 3, ...(keyPrefix && { keyPrefix }) });
+      cleanUps.push(close);
+      const described = `${address()}, database 3${keyPrefix ? ', keyPrefix "app:"' : ''}`;
+      await expectLogged(redisStore({ client }), `redis, ${described}, prefix "lock"`);
+      await expectLogged(redlockStore({ clients: [client], prefix: 'shop' }), `redlock, ${described}; prefix "shop"`);
+    });
+
+    it('deletes one record', () =>
+      expectDeletion(redisRecords({ url: server().url, ...TIMEOUTS }), linesOf(documented('sh')), async (command) => {
+        const script = command.replace('redis-cli', `"$0" -p ${server().port}`);
+        return linesOf((await promisify(execFile)('sh', ['-c', script, binary('redis-cli')])).stdout);
+      }));
+  },
+);
+
+describeOn(
+  'postgres',
+  () => PostgresServer.start(),
+  (server) => {
+    const described = (table: string): string => `postgres, ${server().url.replace(/.*@/, '')}, table ${table}`;
+
+    it('names the table, and the schema that the search_path has selected', async () => {
+      await server().query('CREATE SCHEMA shop');
+      const [connection, options] = [`${server().url}?options=-c%20search_path%3Dshop`, { table: 'locks' }];
+      await expectNamed(postgresStore({ connection, ...options }), connection, options, described('"shop"."locks"'));
+      await expectLogged(postgresRecords({ connection }), described('"shop"."idempotency_record"'));
+    });
+
+    it('names a database that comes from the environment', async () => {
+      const [connection = '', database] = server().url.split(/\/(?=\w+$)/);
+      const replaced = jest.replaceProperty(process, 'env', { ...process.env, PGDATABASE: database });
+      cleanUps.push(() => replaced.restore());
+      await expectLogged(postgresStore({ connection }), described('"public"."distributed_lock"'));
+    });
+
+    it('deletes one record', () =>
+      expectDeletion(
+        postgresRecords({ connection: server().url, ...TIMEOUTS }),
+        statements(documented('sql', 'postgres')),
+        async (text) => (await server().query(text)).map(({ id }) => id),
+      ));
+  },
+);
+
+describeOn(
+  'mysql',
+  () => MysqlServer.start(),
+  (server) => {
+    it('names the database and the table', async () => {
+      const [connection, options] = [server().url, { table: 'locks' }];
+      const { host, pathname } = new URL(connection);
+      const described = (table: string) => `mysql, ${host}${pathname}, table \`${pathname.slice(1)}\`.\`${table}\``;
+      await expectNamed(mysqlStore({ connection, ...options }), connection, options, described('locks'));
+      await expectLogged(mysqlRecords({ connection }), described('idempotency_record'));
+    });
+
+    it('deletes one record', async () => {
+      const client = await mysql.createConnection(server().url);
+      cleanUps.push(() => client.end());
+      await client.query('SET sql_safe_updates = ON');
+      const records = mysqlRecords({ connection: server().url, ...TIMEOUTS });
+      await expectDeletion(records, statements(documented('sql', 'mysql')), async (text) => {
+        const [rows] = await client.query<mysql.RowDataPacket[]>(text);
+        return Array.from(rows, ({ id }) => id as unknown);
+      });
+    });
+  },
+);
+
+describeOn(
+  'sqlite',
+  async () => new SqliteBackend(),
+  (server) => {
+    it('names the file and the table', async () => {
+      const [{ filename }, options] = [server(), { table: 'locks' }];
+      const described = (table: string): string => `sqlite, ${filename}, table "${table}"`;
+      await expectNamed(sqliteStore({ filename, ...options }), `sqlite:${filename}`, options, described('locks'));
+      await expectLogged(sqliteRecords({ filename }), described('idempotency_record'));
+    });
+
+    it('deletes one record', async () => {
+      const { filename } = server();
+      const database = new Database(filename);
+      cleanUps.push(() => database.close());
+      await expectDeletion(sqliteRecords({ filename }), statements(documented('sql', 'sqlite')), async (text) => {
+        const statement = database.prepare(text);
+        return statement.reader ? statement.pluck().all() : [statement.run()];
+      });
+    });
+  },
+);
+
+describeOn(
+  'mongodb',
+  () => MongodbServer.start(),
+  (server) => {
+    it('names the database and the collection', async () => {
+      const [{ url }, options] = [server(), { collection: 'locks' }];
+      const { host, pathname } = new URL(url);
+      const described = (collection: string): string => `mongodb, ${host}${pathname}, collection "${collection}"`;
+      await expectNamed(mongodbStore({ url, ...options }), url, options, described('locks'));
+      await expectLogged(mongodbRecords({ url }), described('idempotency_record'));
+    });
+
+    it('deletes one record', async () => {
+      const client = new MongoClient(server().url);
+      cleanUps.push(() => client.close());
+      // Both methods are the same in the shell and in the driver.
+      const db = { idempotency_record: client.db().collection('idempotency_record') };
+      await expectDeletion(mongodbRecords({ url: server().url }), linesOf(documented('js')), (code) =>
+        new Function('db', `return ${code}`)(db),
+      );
+    });
+  },
+);
+
+describeOn(
+  'etcd',
+  () => EtcdServer.start(),
+  (server) =>
+    it('names the prefix', async () => {
+      const [{ url }, options] = [server(), { prefix: 'shop' }];
+      const store = etcdStore({ hosts: url, ...options });
+      await expectNamed(store, url.replace('http', 'etcd'), options, `etcd, ${url}, prefix "shop"`);
+    }),
+);
+
+describeOn(
+  'zookeeper',
+  () => ZookeeperServer.start(),
+  (server) =>
+    it('names the root', async () => {
+      const [{ url }, options] = [server(), { root: '/shop' }];
+      const store = zookeeperStore({ connectionString: url, ...options });
+      await expectNamed(store, `zookeeper://${url}`, options, `zookeeper, ${url}, root "/shop"`);
+    }),
+);
