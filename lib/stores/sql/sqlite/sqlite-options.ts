@@ -128,15 +128,16 @@ const RULES = {
 export interface SqliteSettings extends Omit<Values<typeof RULES>, 'filename' | 'database' | 'table'> {
   readonly filename: string;
   readonly tables: LockTables;
-  /** The file and the table. */
-  readonly description: string;
 }
+
+/** Returns the `description` of a store. */
+export const describeTable = ({ filename, tables }: SqliteSettings): string => `${filename}, table "${tables.lock}"`;
 
 /** @throws LockOptionsError */
 export function readSqliteOptions(given: SqliteStoreOptions, callSite: string = SHAPE.callSite): SqliteSettings {
   const { database, filename = '', driver, table, ...settings } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const source = database === undefined ? { filename, driver } : sourceOf(database);
-  return { ...settings, ...source, tables: table, description: `${source.filename}, table "${table.lock}"` };
+  return { ...settings, ...source, tables: table };
 }
 
 /**

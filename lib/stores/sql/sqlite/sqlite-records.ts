@@ -4,7 +4,7 @@ import { readRecordOptions, recordState } from '../../common/records.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
-import { readSqliteOptions, type SqliteStoreOptions } from './sqlite-options.js';
+import { describeTable, readSqliteOptions, type SqliteStoreOptions } from './sqlite-options.js';
 
 /** The options of {@link sqliteRecords}. */
 export type SqliteRecordsOptions = Pick<
@@ -37,7 +37,7 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
   const change = (name: StatementName, values: object) => connection.run((table) => table.change(name, values));
   const records: RecordStore = {
     name: 'sqlite',
-    description: settings.description,
+    description: describeTable(settings),
     open: () => connection.open(),
     acquire: (key, owner, fingerprint, ttl) => connection.run((table) => table.acquire(key, owner, fingerprint, ttl)),
     complete: (key, owner, response, ttl) =>

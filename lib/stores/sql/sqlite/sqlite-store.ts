@@ -2,7 +2,7 @@ import { duplicable, type LockStore, type StoreGuarantees } from '../../../core/
 import type { LockTable } from '../locks/lock-table.js';
 import { SqlStore } from '../locks/sql-store.js';
 import { SqliteConnection } from './sqlite-connection.js';
-import { readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite-options.js';
+import { describeTable, readSqliteOptions, type SqliteSettings, type SqliteStoreOptions } from './sqlite-options.js';
 import { SqliteTable } from './sqlite-table.js';
 import { WalWatcher } from './wal-watcher.js';
 
@@ -31,7 +31,7 @@ function createStore(settings: SqliteSettings): LockStore {
   const lockTable: LockTable = {
     name: 'sqlite',
     guarantees: GUARANTEES,
-    description: settings.description,
+    description: describeTable(settings),
     open: () => connection.open(),
     acquire: (acquisition, ticketLife) => connection.run((table) => table.acquire(acquisition, ticketLife)),
     poll: (acquisition, ticketLife) => connection.run((table) => table.poll(acquisition, ticketLife)),
