@@ -1,6 +1,6 @@
 // An application starts although its server is late, says why it waits, and fails at once if it is misconfigured.
 import { Socket } from 'node:net';
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster, createSentinel } from 'redis';
@@ -27,7 +27,7 @@ import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../tools/servers/test-server.js';
 import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
-import { useCleanUps } from '../support/clean-ups.js';
+import { useCleanUps, useServer } from '../support/clean-ups.js';
 import { IPV4_LOOPBACK, IPV6_LOOPBACK, resolveHostsTo } from '../support/dns.js';
 import { failureOf } from '../support/failure.js';
 import { ErrorLog } from '../support/nest/application.js';
@@ -88,14 +88,6 @@ const cutOff = (...proxies: TcpProxy[]): Outage => ({
   begin: () => proxies.forEach((proxy) => proxy.cut()),
   end: () => proxies.forEach((proxy) => proxy.heal()),
 });
-
-/** Starts a server for the tests of the enclosing block, and returns its accessor. */
-function useServer<Server extends { stop(): Promise<void> }>(start: () => Promise<Server>): () => Server {
-  let server: Server;
-  beforeAll(async () => void (server = await start()));
-  afterAll(() => server.stop());
-  return () => server;
-}
 
 function starts(outage: () => Outage, stores: Record<string, () => Store>): void {
   describe.each(Object.entries(stores))('%s', (_, create) => {

@@ -1,4 +1,4 @@
-import { afterEach } from '@jest/globals';
+import { afterAll, afterEach, beforeAll } from '@jest/globals';
 
 /** Returns a list whose functions are called after each test, last first, and then removed. */
 export function useCleanUps(): (() => unknown)[] {
@@ -16,6 +16,14 @@ export function serverStarter(cleanUps: (() => unknown)[]) {
     cleanUps.push(() => server.stop());
     return server;
   };
+}
+
+/** Starts a server for the tests of the enclosing block, and returns its accessor. */
+export function useServer<Server extends { stop(): unknown }>(start: () => Promise<Server>): () => Server {
+  let server: Server;
+  beforeAll(async () => void (server = await start()));
+  afterAll(async () => void (await server.stop()));
+  return () => server;
 }
 
 /** Returns a function that opens a store, and adds its `close()` to the clean-ups. */

@@ -1,6 +1,6 @@
 // What the troubleshooting page promises of every store: the start-up log and the command-line tool name its namespace,
 // and the statements of the reference delete one of its records.
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
@@ -25,7 +25,7 @@ import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
-import { useCleanUps } from '../../support/clean-ups.js';
+import { useCleanUps, useServer } from '../../support/clean-ups.js';
 import { cliOutput } from '../../support/cli.js';
 import { examples, statements } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
@@ -40,13 +40,7 @@ function describeOn<Server extends { stop(): unknown }>(
   start: () => Promise<Server>,
   tests: (server: () => Server) => void,
 ): void {
-  if (!hasServer(name)) return;
-  describe(name, () => {
-    let server: Server;
-    beforeAll(async () => void (server = await start()), 90_000);
-    afterAll(async () => void (await server.stop()));
-    tests(() => server);
-  });
+  if (hasServer(name)) describe(name, () => tests(useServer(start)));
 }
 
 @Injectable()
