@@ -30,6 +30,11 @@ async function run(args: readonly string[], input: string | (() => Promise<strin
   return { out, err, status: status as number };
 }
 
+/** What a command prints after it has found nothing. */
+const storeLines = (table: string): string =>
+  `The store is: sqlite, ${backend.filename}, table "${table}". Compare that with the application's start-up log.\n` +
+  'This tool reads only locks, not idempotency records.\n';
+
 async function take(key: string, label: string, limit = 1) {
   const controller = new AbortController();
   const request = { key, owner: ownerToken(), label, mode: modeOf(limit), ttl: 600_000, wait: false };
@@ -124,7 +129,7 @@ describe('the command line', () => {
     await empty.open().finally(() => empty.close());
     expect(await run([...args, '--url', url, '--options', '{"table":"empty"}'])).toMatchObject({
       status,
-      out: expect.stringContaining(`${result}\nThe store is: sqlite, ${backend.filename}, table "empty". `),
+      out: `${result}\n${storeLines('empty')}`,
     });
   });
 
@@ -136,7 +141,9 @@ describe('the command line', () => {
   it('escapes control characters in keys and holders', async () => {
     await take('raw:\u001b[2J\n', 'shop\n1');
     expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
-    expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toContain('"free:\\u001b[2J" is free.\n');
+    expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe(
+      `"free:\\u001b[2J" is free.\n${storeLines('distributed_lock')}`,
+    );
   });
 
   it.each(['inspect', 'release'])(

@@ -72,7 +72,9 @@ export function documentedCleanUps(dialect: string): string[] {
   const found = examples('sql')
     .filter(({ info }) => info === dialect)
     .flatMap(({ code }) => statements(code))
-    .filter((text) => /^DELETE/m.test(text) && text.includes('LIMIT'));
+    .filter((text) => /^DELETE/m.test(text))
+    // These delete one record, not old rows.
+    .filter((text) => !text.startsWith('DELETE FROM idempotency_record'));
   expect(found).not.toEqual([]);
   return found;
 }

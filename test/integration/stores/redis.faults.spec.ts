@@ -421,7 +421,7 @@ it('logs its address at start-up and its recovery after an outage, without the p
   expect(lines.filter((line) => line.startsWith('log'))).toEqual([
     expect.stringMatching(
       new RegExp(
-        `^log The store "default" is open: redis, \\S*127\\.0\\.0\\.1:${server.port}, database 0, .*\\. Its locks may be lost in a failover`,
+        `^log The store "default" is open: redis, \\S*127\\.0\\.0\\.1:${server.port}, database 0, prefix "lock"\\. Its locks may be lost in a failover`,
       ),
     ),
     'log The store "default" is available again.',
