@@ -113,7 +113,7 @@ async function main(args: string[]): Promise<number> {
   }
 }
 
-/** A store that lacks its tables advises a migration, but this tool is more likely to look in the wrong place. */
+/** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
 function explainOpenError(error: unknown): never {
   if (!(error instanceof LockOptionsError)) throw error;
   throw new LockOptionsError(
