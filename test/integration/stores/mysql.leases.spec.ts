@@ -304,8 +304,8 @@ it('works with tables from a migration, and names missing ones', async () => {
 it('keeps a lock when all connections are killed, and recovers', async () => {
   const process = engineOver(await open());
   const hold = await process.acquire(key);
-  await killAll();
-  await until(() => backend.proxy.connections === 0);
+  // The sweep that began when the store opened can connect again after a kill.
+  await until(() => killAll().then(() => backend.proxy.connections === 0));
   // A release that is sent on a dead connection returns false.
   await until(() => process.store.inspect(key).then(Boolean, () => false));
   expect(hold.checkHeld()).toBe(true);
