@@ -3,7 +3,9 @@ import { randomUUID } from 'node:crypto';
 import { settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
-const BALANCE = 1_000;
+const BALANCE = 10_000;
+/** One transfer from Bob outweighs all of Ann's together, so lost updates in opposite directions cannot cancel out. */
+const POINTS = { fromAnn: 1, fromBob: 100 } as const;
 
 const ROUTES: Readonly<Record<string, string>> = {
   unprotected: 'transfers/unprotected',
@@ -22,7 +24,7 @@ export const transfer: Play = {
     { name: 'together', title: 'both locks in one call', faultExpected: false },
   ],
   fault: 'faults',
-  settings: `${settings('nested locks wait 500 ms')} A fault is a transfer that times out, or a point by which a balance is wrong.`,
+  settings: `${settings('nested locks wait 500 ms')} A fault is a transfer that times out, or a balance that is wrong.`,
   figures: [
     { name: 'transfers', title: 'transfers' },
     { name: 'done', title: 'completed' },
@@ -34,7 +36,7 @@ export const transfer: Play = {
   play: (run, protection) => transferBothWays(run, ROUTES[protection]!),
 };
 
-/** Sends concurrent transfers in both directions, more from Ann to Bob than back. */
+/** Sends concurrent transfers in both directions. */
 async function transferBothWays(run: Run, route: string): Promise<Outcome> {
   const [there, back] = run.quick ? [30, 20] : [60, 40];
   const [ann, bob] = ['ann', 'bob'].map((name) => `${name}-${randomUUID().slice(0, 8)}`) as [string, string];
@@ -45,8 +47,8 @@ async function transferBothWays(run: Run, route: string): Promise<Outcome> {
   const start = performance.now();
   const answers = await Promise.all(
     Array.from({ length: there + back }, (_, index) => {
-      const [from, to] = index % 5 < 3 ? [ann, bob] : [bob, ann];
-      return run.post(`points/${route}`, { id: randomUUID(), from, to, points: 1 });
+      const [from, to, points] = index % 5 < 3 ? [ann, bob, POINTS.fromAnn] : [bob, ann, POINTS.fromBob];
+      return run.post(`points/${route}`, { id: randomUUID(), from, to, points });
     }),
   );
   const seconds = (performance.now() - start) / 1_000;
@@ -55,12 +57,14 @@ async function transferBothWays(run: Run, route: string): Promise<Outcome> {
   const sent = await transfersFrom(run, ann);
   const received = await transfersFrom(run, bob);
   const now = await balances(run, ann, bob);
-  const wrong = Math.abs(now.Ann - (BALANCE - sent + received)) + Math.abs(now.Bob - (BALANCE + sent - received));
+  const gainOfAnn = received * POINTS.fromBob - sent * POINTS.fromAnn;
+  const errors = [now.Ann - (BALANCE + gainOfAnn), now.Bob - (BALANCE - gainOfAnn)];
+  const wrong = errors.reduce((sum, error) => sum + Math.abs(error), 0);
   const done = sent + received;
   const lost = answers.length - stuck - done;
   return {
     figures: { transfers: answers.length, done, stuck, wrong, rate: Math.round(done / seconds) },
-    faults: stuck + wrong,
+    faults: stuck + errors.filter((error) => error !== 0).length,
     problems: lost === 0 ? [] : [`${lost} transfers were neither completed nor timed out`],
   };
 }
