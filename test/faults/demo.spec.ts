@@ -72,6 +72,7 @@ interface Run {
   readonly figures: Readonly<Record<string, number>>;
   readonly faults: number;
   readonly problems: readonly string[];
+  readonly ok: boolean;
 }
 
 it('on SQLite, every fault occurs without protection and none with it', async () => {
@@ -134,9 +135,15 @@ it('ends, and reports the first error, if its instances cannot be stopped', asyn
 });
 
 async function runs(...args: readonly string[]): Promise<readonly Run[]> {
-  const { stdout } = await demo('--json', ...args);
-  return (JSON.parse(stdout) as { runs: Run[] }).runs;
+  const { stdout } = await demo('--json', ...args).catch((error: Error & { cause: { stdout: string } }) => {
+    // The output is one long line, of which a log may keep only the start.
+    if (error.cause.stdout !== '') expect(parseRuns(error.cause.stdout).filter(({ ok }) => !ok)).toEqual([]);
+    throw error;
+  });
+  return parseRuns(stdout);
 }
+
+const parseRuns = (json: string): readonly Run[] => (JSON.parse(json) as { runs: Run[] }).runs;
 
 const demo = (...args: readonly string[]) => demoWith({}, args);
 
