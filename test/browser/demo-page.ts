@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Page } from 'playwright-core';
+import type { PageState } from '../../tools/demo/src/page/page-contract.js';
 
 /** `npm run demo -- --open`, as a user starts it, and the database behind it. */
 export class DemoPage {
@@ -31,15 +32,33 @@ export class DemoPage {
   }
 
   /** What the page is sent first. */
-  async state(): Promise<object> {
+  async state(): Promise<PageState> {
     const { body } = await fetch(`${this.url}/events`);
     let text = '';
     for await (const part of body!.pipeThrough(new TextDecoderStream())) {
       text += part;
       const [, state] = /^data: (.*)\n\n/m.exec(text) ?? [];
-      if (state !== undefined) return JSON.parse(state) as object;
+      if (state !== undefined) return JSON.parse(state) as PageState;
     }
     throw new Error('The demo says nothing.');
+  }
+
+  /**
+   * Suspends the instances without telling the demo, so that its next run lasts until {@link unfreeze}. Call it between
+   * runs: an instance that is suspended during a write keeps the SQLite file locked.
+   */
+  freeze(): Promise<void> {
+    return this.signalRunningInstances('SIGSTOP');
+  }
+
+  /** Lets the instances continue, except those that a visitor has paused. */
+  unfreeze(): Promise<void> {
+    return this.signalRunningInstances('SIGCONT');
+  }
+
+  private async signalRunningInstances(signal: NodeJS.Signals): Promise<void> {
+    const { instances } = await this.state();
+    for (const { pid, state } of instances) if (state === 'running') process.kill(pid, signal);
   }
 
   /** Where the link to the inspector leads. */

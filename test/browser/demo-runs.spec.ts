@@ -16,7 +16,7 @@ beforeAll(async () => {
 beforeEach(async () => {
   page = await open('flash-sale');
 });
-afterEach(() => page.close());
+afterEach(() => Promise.all([page.close(), demo.unfreeze()]));
 afterAll(async () => {
   await Promise.all([browser.stop(), demo.stop()]);
 });
@@ -32,12 +32,12 @@ const runButtons = (of: Page): Locator => of.locator('#rows .run');
 const free = (of: Page): Promise<void> => of.locator('#all:enabled').waitFor();
 const problem = (): Locator => page.getByRole('alert');
 
-/** Starts the renewed settlement, which lasts longer than a ttl on any machine. */
-async function startSlowRun(): Promise<void> {
+/** Starts a run that cannot end before `demo.unfreeze()`. On a busy machine, a few clicks outlast any other run. */
+async function startFrozenRun(): Promise<void> {
   await openScenario(page, 'Settlement');
+  await demo.freeze();
   await runButtons(page).nth(1).click();
   await page.locator('tr.running').waitFor();
-  await page.getByText('waits for the partner').waitFor();
 }
 
 async function startShortRun(): Promise<void> {
@@ -52,12 +52,13 @@ async function post(path: string, body: object = {}): Promise<number> {
 }
 
 it('"Run all" continues its scenario when another is opened, and after a reload', async () => {
-  // Its runs take longer than the reload, however slow the machine is.
+  await demo.freeze();
   await page.locator('#all').click();
   await page.locator('tr.running').waitFor();
   await openScenario(page, 'Transfer');
   await page.reload();
   await page.locator('#stop:enabled').waitFor();
+  await demo.unfreeze();
   await free(page);
   expect(await problem().isVisible()).toBe(false);
   // The output of one scenario is hidden while another is open.
@@ -85,12 +86,13 @@ it('a second click starts no run in any tab, and the first run can still be stop
 });
 
 it('shows that it is waiting for a paused instance, and resumes it for the next run', async () => {
-  await startSlowRun();
+  await startFrozenRun();
   await page
     .getByRole('button', { name: /^Pause/ })
     .first()
     .click();
   await page.getByText(/^Waiting for instance-\d+ \(paused\)$/).waitFor();
+  await demo.unfreeze();
   // No connection goes to the paused instance.
   const inspector = await browser.open(await demo.inspector());
   await inspector.locator('#jobs li').first().waitFor();
@@ -104,7 +106,7 @@ it('shows that it is waiting for a paused instance, and resumes it for the next 
 
 it('shows a visible error when all instances have exited, and links to the inspector of the new ones', async () => {
   const before = await demo.inspector();
-  await startSlowRun();
+  await startFrozenRun();
   const kill = page.getByRole('button', { name: /^Kill/ });
   for (const others of [2, 1, 0]) {
     await kill.first().click();
@@ -154,7 +156,8 @@ it('shows the "timed out" column only if a buyer timed out', async () => {
 });
 
 it('an open tab reconnects when the demo is restarted', async () => {
-  await startSlowRun();
+  await startFrozenRun();
+  await demo.unfreeze();
   await demo.stop();
   await page.getByText('The demo is not responding').waitFor();
   expect(await page.locator('#rows').isVisible()).toBe(true);
