@@ -42,6 +42,7 @@ import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
 import { serverStarter, useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { SqliteBackend } from '../support/stores/sqlite-backend.js';
+import { TIMEOUTS } from '../support/stores/timeouts.js';
 import { connectedClient } from '../support/stores/zookeeper-backend.js';
 import { Gate, until } from '../support/time.js';
 
@@ -202,8 +203,8 @@ describe('in every store', () => {
 if (hasServer('redis')) {
   it('Redis', async () => {
     const { url } = await started(RedisServer.start());
-    await writeLocks(redisStore({ url }));
-    await writeRecords(redisRecords({ url }));
+    await writeLocks(redisStore({ url, ...TIMEOUTS }));
+    await writeRecords(redisRecords({ url, ...TIMEOUTS }));
     expect(await readRedis(url)).toEqual([
       'idempotency:record:<operation>:["payment:*","payment:7"] (hash, expires) fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC"',
       'idempotency:record:<operation>:["payment:*","payment:8"] (hash, expires) fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 owner=<token>',
@@ -221,7 +222,7 @@ if (hasServer('redis')) {
     const { url } = await started(RedisServer.start());
     const redis = new Redis(url);
     cleanUps.push(() => redis.disconnect());
-    const app = await boot({ imports: [LockModule.forRoot({ store: redisStore({ url }) })] });
+    const app = await boot({ imports: [LockModule.forRoot({ store: redisStore({ url, ...TIMEOUTS }) })] });
     await redis.set('{lock}::fence', '9000000000000000');
     await app.get(LockService).withLock('stock', (lock) => fencedKey(redis, lock, 'stock').read('GET'));
     expect(await redis.get('{stock}::fencing-token')).toBe('9216000000000001024');
@@ -251,8 +252,8 @@ if (hasServer('postgres')) {
 
     it('locks, claims and records', async () => {
       const { url, query } = await connect();
-      await writeLocks(postgresStore({ connection: url }));
-      await writeRecords(postgresRecords({ connection: url }));
+      await writeLocks(postgresStore({ connection: url, ...TIMEOUTS }));
+      await writeRecords(postgresRecords({ connection: url, ...TIMEOUTS }));
       expect(await readTables(query, TABLES)).toEqual([
         'distributed_lock: id=0x15e03a86f3d71c032fd597dfc3e881a56a01850467348d58f15af98c5715ea6c key=order:7 owner=<token> label=web-1 holders=null acquired_at=<timestamp> expires_at=<timestamp>',
         'distributed_lock: id=0xd46aee08cc49f6d1eb41800c1d6bab4506c960c700cff0efffe490d7cb1de5e3 key=export owner=<token> label=web-1 holders=[["<token>",2,<ms>,<ms>,"web-1"]] acquired_at=<timestamp> expires_at=<timestamp>',
@@ -295,8 +296,8 @@ if (hasServer('mysql')) {
 
     it('locks, claims and records', async () => {
       const { url, query } = await connect();
-      await writeLocks(mysqlStore({ connection: url }));
-      await writeRecords(mysqlRecords({ connection: url }));
+      await writeLocks(mysqlStore({ connection: url, ...TIMEOUTS }));
+      await writeRecords(mysqlRecords({ connection: url, ...TIMEOUTS }));
       expect(await readTables(query, TABLES)).toEqual([
         'distributed_lock: id=0x15e03a86f3d71c032fd597dfc3e881a56a01850467348d58f15af98c5715ea6c fence=<µs> lock_key=order:7 owner=<token> label=web-1 holders=null acquired_at=<timestamp> expires_at=<timestamp>',
         'distributed_lock: id=0xd46aee08cc49f6d1eb41800c1d6bab4506c960c700cff0efffe490d7cb1de5e3 fence=<µs> lock_key=export owner=<token> label=web-1 holders=[["<token>",2,<ms>,<ms>,"web-1"]] acquired_at=<timestamp> expires_at=<timestamp>',
@@ -376,7 +377,7 @@ if (hasServer('mongodb')) {
 if (hasServer('etcd')) {
   it('etcd', async () => {
     const { url } = await started(EtcdServer.start());
-    await writeLocks(etcdStore({ hosts: url, connectTimeout: '30s' }));
+    await writeLocks(etcdStore({ hosts: url, ...TIMEOUTS, connectTimeout: '30s' }));
     const client = new Etcd3({ hosts: url });
     cleanUps.push(() => client.close());
     const { kvs } = await client.getAll().exec();

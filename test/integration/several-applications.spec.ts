@@ -25,6 +25,7 @@ import { sharedMysql } from '../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { ZookeeperServer } from '../../tools/servers/zookeeper-server.js';
+import { TIMEOUTS } from '../support/stores/timeouts.js';
 
 const apps: INestApplicationContext[] = [];
 afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
@@ -124,15 +125,15 @@ if (hasServer('redis')) {
   const servers = [await RedisServer.start(), await RedisServer.start(), await RedisServer.start()] as const;
   afterAll(() => Promise.all(servers.map((server) => server.stop())));
   const { url } = servers[0];
-  lockStore('redis', () => redisStore({ url }));
+  lockStore('redis', () => redisStore({ url, ...TIMEOUTS }));
   lockStore('redlock', () =>
     redlockStore({ urls: servers.map(({ url }) => url), prefix: 'redlock', nodeTimeout: '10s' }),
   );
-  recordStore('redis', () => redisRecords({ url }));
-  nestjsLocks('redis', () => redisStore({ url }));
+  recordStore('redis', () => redisRecords({ url, ...TIMEOUTS }));
+  nestjsLocks('redis', () => redisStore({ url, ...TIMEOUTS }));
   describe('provideIdempotencyStore()', () => {
     reusable(
-      () => ({ providers: [Registry, provideIdempotencyStore(Registry, redisRecords({ url }))] }),
+      () => ({ providers: [Registry, provideIdempotencyStore(Registry, redisRecords({ url, ...TIMEOUTS }))] }),
       async (app, key) => {
         const source = app.get(Registry).source as RecordStore;
         expect(await source.acquire(`nestjs:${key}`, 'owner', '', 30_000)).toEqual({ state: 'acquired' });
@@ -144,15 +145,15 @@ if (hasServer('redis')) {
 if (hasServer('postgres')) {
   const server = await sharedPostgres();
   afterAll(() => server.stop());
-  lockStore('postgres', () => postgresStore({ connection: server.url }));
-  recordStore('postgres', () => postgresRecords({ connection: server.url }));
+  lockStore('postgres', () => postgresStore({ connection: server.url, ...TIMEOUTS }));
+  recordStore('postgres', () => postgresRecords({ connection: server.url, ...TIMEOUTS }));
 }
 
 if (hasServer('mysql')) {
   const server = await sharedMysql();
   afterAll(() => server.stop());
-  lockStore('mysql', () => mysqlStore({ connection: server.url }));
-  recordStore('mysql', () => mysqlRecords({ connection: server.url }));
+  lockStore('mysql', () => mysqlStore({ connection: server.url, ...TIMEOUTS }));
+  recordStore('mysql', () => mysqlRecords({ connection: server.url, ...TIMEOUTS }));
 }
 
 if (hasServer('mongodb')) {
@@ -172,7 +173,7 @@ if (hasServer('sqlite')) {
 if (hasServer('etcd')) {
   const server = await EtcdServer.start();
   afterAll(() => server.stop());
-  const create = () => etcdStore({ hosts: server.url });
+  const create = () => etcdStore({ hosts: server.url, ...TIMEOUTS });
   lockStore('etcd', create);
   nestjsLocks('etcd', create);
   describe('etcd', () => guardsLaterApplications(create));

@@ -25,6 +25,7 @@ import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { classesOf, examples } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { Gate } from '../../support/time.js';
 
 const SECRET = randomBytes(24).toString('base64');
@@ -46,7 +47,7 @@ beforeEach(() => {
 afterAll(() => redis.stop());
 
 async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[]): Promise<INestApplication> {
-  const imports = [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url }) })];
+  const imports = [IdempotencyModule.forRoot({ records: redisRecords({ url: redis.url, ...TIMEOUTS }) })];
   const module = await Test.createTestingModule({ imports, ...metadata })
     .setLogger(silent)
     .compile();

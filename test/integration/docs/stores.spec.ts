@@ -31,9 +31,9 @@ import { examples, statements } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const cleanUps = useCleanUps();
-const TIMEOUTS = { commandTimeout: '20s' } as const;
 
 function describeOn<Server extends { stop(): unknown }>(
   name: Parameters<typeof hasServer>[0],
@@ -111,8 +111,8 @@ describeOn(
     it('names the database and the prefix', async () => {
       const [url, options] = [`${server().url}/2`, { prefix: 'shop' }];
       const description = `redis, ${address()}, database 2, prefix "shop"`;
-      await expectNamed(redisStore({ url, ...options }), url, options, description);
-      await expectLogged(redisRecords({ url, ...options }), description);
+      await expectNamed(redisStore({ url, ...options, ...TIMEOUTS }), url, options, description);
+      await expectLogged(redisRecords({ url, ...options, ...TIMEOUTS }), description);
     });
 
     it.each(clientFamilies)('names the database and the keyPrefix of a client of $name', async (family) => {
@@ -120,7 +120,7 @@ describeOn(
       const { client, close } = await family.connect({ url: server().url, db: 3, ...(keyPrefix && { keyPrefix }) });
       cleanUps.push(close);
       const described = `${address()}, database 3${keyPrefix ? ', keyPrefix "app:"' : ''}`;
-      await expectLogged(redisStore({ client }), `redis, ${described}, prefix "lock"`);
+      await expectLogged(redisStore({ client, ...TIMEOUTS }), `redis, ${described}, prefix "lock"`);
       await expectLogged(redlockStore({ clients: [client], prefix: 'shop' }), `redlock, ${described}; prefix "shop"`);
     });
 
@@ -141,15 +141,20 @@ describeOn(
     it('names the table, and the schema that the search_path has selected', async () => {
       await server().query('CREATE SCHEMA shop');
       const [connection, options] = [`${server().url}?options=-c%20search_path%3Dshop`, { table: 'locks' }];
-      await expectNamed(postgresStore({ connection, ...options }), connection, options, described('"shop"."locks"'));
-      await expectLogged(postgresRecords({ connection }), described('"shop"."idempotency_record"'));
+      await expectNamed(
+        postgresStore({ connection, ...options, ...TIMEOUTS }),
+        connection,
+        options,
+        described('"shop"."locks"'),
+      );
+      await expectLogged(postgresRecords({ connection, ...TIMEOUTS }), described('"shop"."idempotency_record"'));
     });
 
     it('names a database that comes from the environment', async () => {
       const [connection = '', database] = server().url.split(/\/(?=\w+$)/);
       const replaced = jest.replaceProperty(process, 'env', { ...process.env, PGDATABASE: database });
       cleanUps.push(() => replaced.restore());
-      await expectLogged(postgresStore({ connection }), described('"public"."distributed_lock"'));
+      await expectLogged(postgresStore({ connection, ...TIMEOUTS }), described('"public"."distributed_lock"'));
     });
 
     it('deletes one record', () =>
@@ -169,8 +174,8 @@ describeOn(
       const [connection, options] = [server().url, { table: 'locks' }];
       const { host, pathname } = new URL(connection);
       const described = (table: string) => `mysql, ${host}${pathname}, table \`${pathname.slice(1)}\`.\`${table}\``;
-      await expectNamed(mysqlStore({ connection, ...options }), connection, options, described('locks'));
-      await expectLogged(mysqlRecords({ connection }), described('idempotency_record'));
+      await expectNamed(mysqlStore({ connection, ...options, ...TIMEOUTS }), connection, options, described('locks'));
+      await expectLogged(mysqlRecords({ connection, ...TIMEOUTS }), described('idempotency_record'));
     });
 
     it('deletes one record', async () => {
@@ -239,7 +244,7 @@ describeOn(
   (server) =>
     it('names the prefix', async () => {
       const [{ url }, options] = [server(), { prefix: 'shop' }];
-      const store = etcdStore({ hosts: url, ...options });
+      const store = etcdStore({ hosts: url, ...options, ...TIMEOUTS });
       await expectNamed(store, url.replace('http', 'etcd'), options, `etcd, ${url}, prefix "shop"`);
     }),
 );

@@ -9,11 +9,11 @@ import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { examples } from '../../support/documentation.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
-import { TIMEOUTS } from '../stores/sql-fixture.js';
 
 const servers = await Promise.all([
   RedisServer.start(),

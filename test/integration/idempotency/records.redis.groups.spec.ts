@@ -5,6 +5,7 @@ import type { TestClient } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterBackend } from '../../support/stores/redis/redis-cluster-backend.js';
 import { clusterClients, type TestClusterClient } from '../../support/stores/redis/redis-cluster-clients.js';
 import { connectBySentinel, RedisSentinelBackend } from '../../support/stores/redis/redis-sentinel-backend.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const [cluster, sentinel] = await Promise.all([RedisClusterBackend.start(), RedisSentinelBackend.start()]);
 const clients: (TestClusterClient | TestClient)[] = [];
@@ -19,6 +20,10 @@ for (const family of ['ioredis6', 'redis6'] as const) {
   const bySentinel = await connectBySentinel(family, sentinel.set, settings);
   clients.push(inCluster, bySentinel);
   const prefix = `records-${family}`;
-  recordConformance(`cluster, ${family}`, { createStore: () => redisRecords({ client: inCluster.client, prefix }) });
-  recordConformance(`sentinel, ${family}`, { createStore: () => redisRecords({ client: bySentinel.client, prefix }) });
+  recordConformance(`cluster, ${family}`, {
+    createStore: () => redisRecords({ client: inCluster.client, prefix, ...TIMEOUTS }),
+  });
+  recordConformance(`sentinel, ${family}`, {
+    createStore: () => redisRecords({ client: bySentinel.client, prefix, ...TIMEOUTS }),
+  });
 }

@@ -12,6 +12,7 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const memory = memoryRecords();
 
@@ -21,19 +22,22 @@ recordConformance('memory', { createStore: () => Object.assign(Object.create(mem
 if (hasServer('redis')) {
   const server = await sharedRedis();
   afterAll(() => server.stop());
-  recordConformance('redis', { createStore: () => redisRecords({ url: server.url }) });
+  recordConformance('redis', { createStore: () => redisRecords({ url: server.url, ...TIMEOUTS }) });
 }
 
 if (hasServer('postgres')) {
   const server = await sharedPostgres();
   afterAll(() => server.stop());
-  recordConformance('postgres', { createStore: () => postgresRecords({ connection: server.url }) });
+  recordConformance('postgres', { createStore: () => postgresRecords({ connection: server.url, ...TIMEOUTS }) });
 }
 
 if (hasServer('mysql')) {
   const server = await sharedMysql();
   afterAll(() => server.stop());
-  recordConformance('mysql', { createStore: () => mysqlRecords({ connection: server.url }), watches: false });
+  recordConformance('mysql', {
+    createStore: () => mysqlRecords({ connection: server.url, ...TIMEOUTS }),
+    watches: false,
+  });
 }
 
 if (hasServer('sqlite')) {

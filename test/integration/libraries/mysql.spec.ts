@@ -2,8 +2,8 @@ import { afterAll, beforeAll } from '@jest/globals';
 import mysql from 'mysql2/promise';
 import { mysqlRecords, mysqlSchema, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { urlOf, type Address } from '../../support/orms/libraries.mjs';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
-import { TIMEOUTS } from '../stores/sql-fixture.js';
 import { applicationTables, everyLibrary } from './features.js';
 
 let server: MysqlServer;

@@ -2,8 +2,8 @@ import { afterAll, beforeAll } from '@jest/globals';
 import pg from 'pg';
 import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { urlOf, type Address } from '../../support/orms/libraries.mjs';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { TIMEOUTS } from '../stores/sql-fixture.js';
 import { applicationTables, everyLibrary } from './features.js';
 
 let server: PostgresServer;

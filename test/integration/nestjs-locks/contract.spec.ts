@@ -28,6 +28,7 @@ import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 import { memoryProcess } from '../../support/workers/memory-process.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const MONTH = 30 * 24 * 3_600_000;
 const TTL = 3_000;
@@ -46,15 +47,15 @@ const backends: Record<string, () => Promise<Backend>> = {
   },
   redis: async () => {
     const server = await sharedRedis();
-    return { create: () => redisStore({ url: server.url }), stop: () => server.stop() };
+    return { create: () => redisStore({ url: server.url, ...TIMEOUTS }), stop: () => server.stop() };
   },
   postgres: async () => {
     const server = await sharedPostgres();
-    return { create: () => postgresStore({ connection: server.url }), stop: () => server.stop() };
+    return { create: () => postgresStore({ connection: server.url, ...TIMEOUTS }), stop: () => server.stop() };
   },
   mysql: async () => {
     const server = await sharedMysql();
-    return { create: () => mysqlStore({ connection: server.url }), stop: () => server.stop() };
+    return { create: () => mysqlStore({ connection: server.url, ...TIMEOUTS }), stop: () => server.stop() };
   },
   mongodb: async () => {
     const server = await MongodbServer.start();
@@ -62,7 +63,7 @@ const backends: Record<string, () => Promise<Backend>> = {
   },
   etcd: async () => {
     const server = await EtcdServer.start();
-    return { create: () => etcdStore({ hosts: server.url }), stop: () => server.stop() };
+    return { create: () => etcdStore({ hosts: server.url, ...TIMEOUTS }), stop: () => server.stop() };
   },
   sqlite: async () => {
     const folder = mkdtempSync(join(tmpdir(), 'locks-'));

@@ -22,7 +22,7 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
-import { TIMEOUTS } from '../stores/sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { excludes, openStores } from './excludes.js';
 
 const { ends, endAll, opened } = openStores();

@@ -7,9 +7,10 @@ import { lockInTransaction } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 /** `read_only` does not stop root, so the store has to check it. */
 const USERS = ['app', 'root'] as const;

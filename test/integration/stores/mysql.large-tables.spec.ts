@@ -13,7 +13,7 @@ import {
   useRecords,
 } from './large-tables.js';
 import { locks, records } from './sql-features.js';
-import { TIMEOUTS } from './sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const server = await MysqlServer.start({
   args: [

@@ -17,8 +17,9 @@ import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
 import { untilBlocked } from '../../support/stores/mysql-waits.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 const OPTIONS = { maxHold: Infinity, minHold: 0, maxWaiters: Infinity, handOff: false, renew: true, ttl: 5_000 };
 

@@ -5,8 +5,8 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { mysqlRecords, mysqlSchema, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
-import { TIMEOUTS } from './sql-fixture.js';
 import { cleanUps, expectOutcome, type Database, type Outcome } from './sql-settings.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const pair = await ReplicatedMysql.start();
 const admin = await mysql.createConnection(pair.primary.url);

@@ -9,8 +9,8 @@ import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const SUFFIXES = ['', '_waiter', '_queued'];
 const RIGHTS = ['SELECT', 'INSERT', 'UPDATE', 'DELETE'];

@@ -8,9 +8,10 @@ import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { blockedSessions } from '../../support/stores/mysql-waits.js';
 import { request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql-fixture.js';
+import { HOUR } from './sql-fixture.js';
 import {
   ends,
   engineOn,

@@ -11,6 +11,7 @@ import { failureOf } from '../../support/failure.js';
 import { until } from '../../support/time.js';
 import { findBinary } from '../../../tools/servers/binaries.mjs';
 import { hostedMysql, printedSchema } from '../../support/stores/hosted-sql.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import {
   advisedArguments,
   inTransaction,
@@ -20,7 +21,6 @@ import {
   startAndUse,
   type Feature,
 } from './sql-features.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedMysql();
 const admin = await mysql.createConnection(backend.directUrl);

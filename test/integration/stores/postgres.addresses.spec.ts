@@ -9,9 +9,9 @@ import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { until } from '../../support/time.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const server = await PostgresServer.start();
 const proxy = await TcpProxy.start(server.port);

@@ -6,8 +6,8 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { binary } from '../../../tools/servers/binaries.mjs';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { useLocks, useRecords } from './large-tables.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const server = await PostgresServer.start({ wal_level: 'logical' });
 afterAll(() => server.stop());

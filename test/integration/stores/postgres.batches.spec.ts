@@ -5,8 +5,9 @@ import { keyHash } from '../../../lib/sql/key-hash.js';
 import { postgresRecords, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 const ends: (() => unknown)[] = [];

@@ -22,7 +22,8 @@ import { ReplicatedPostgres } from '../../../tools/servers/replicated-postgres.j
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
+import { HOUR, untilPollsStop, untilQueued } from './sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const cluster = await ReplicatedPostgres.start();
 afterAll(() => cluster.stop());

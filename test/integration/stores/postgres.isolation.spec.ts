@@ -1,8 +1,8 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const ENGINES = 4;
 const TRIES = 30;

@@ -14,7 +14,7 @@ import {
   useRecords,
 } from './large-tables.js';
 import { inTransaction, locks, records, startAndUse } from './sql-features.js';
-import { TIMEOUTS } from './sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const server = await PostgresServer.start({ autovacuum: 'off' });
 afterAll(() => server.stop());

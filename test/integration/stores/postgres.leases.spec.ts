@@ -16,10 +16,11 @@ import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { block, until } from '../../support/time.js';
 import { Fleet } from './postgres-fleet.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

@@ -8,12 +8,13 @@ import { LeaderElection, LockErrorCode, LockModule, LockService } from '../../..
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql-fixture.js';
+import { HOUR } from './sql-fixture.js';
 
 const server = await PostgresServer.start();
 afterAll(() => server.stop());

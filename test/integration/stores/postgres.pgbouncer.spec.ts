@@ -6,9 +6,10 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { PgBouncer, type PgBouncerOptions } from '../../../tools/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { HOUR, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

@@ -9,11 +9,12 @@ import { postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sq
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
-import { TIMEOUTS, untilQueued } from './sql-fixture.js';
+import { untilQueued } from './sql-fixture.js';
 
 const server = await PostgresServer.start();
 afterAll(() => server.stop());

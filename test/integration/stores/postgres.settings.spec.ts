@@ -2,8 +2,8 @@ import { afterAll, it } from '@jest/globals';
 import pg from 'pg';
 import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { TIMEOUTS } from './sql-fixture.js';
 import { cleanUps, expectOutcome, type Database, type Outcome } from './sql-settings.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const server = await PostgresServer.start();
 afterAll(() => server.stop());

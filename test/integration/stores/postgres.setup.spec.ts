@@ -5,8 +5,8 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

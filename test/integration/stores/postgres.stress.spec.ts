@@ -11,9 +11,10 @@ import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { failureOf } from '../../support/failure.js';
 import { request, take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { elapse, until } from '../../support/time.js';
-import { HOUR, TIMEOUTS } from './sql-fixture.js';
+import { HOUR } from './sql-fixture.js';
 import {
   ends,
   engineOn,

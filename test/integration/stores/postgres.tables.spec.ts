@@ -14,6 +14,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
 import { hostedPostgres, printedSchema } from '../../support/stores/hosted-sql.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { until } from '../../support/time.js';
 import {
@@ -25,7 +26,6 @@ import {
   startAndUse,
   type Feature,
 } from './sql-features.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 const { backend, urlOf, migrate, stop } = await hostedPostgres();
 afterAll(stop);

@@ -8,8 +8,9 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { take } from '../../support/stores/requests.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
-import { HOUR, TIMEOUTS, untilPollsStop, untilQueued } from './sql-fixture.js';
+import { HOUR, untilPollsStop, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
 afterAll(() => backend.stop());

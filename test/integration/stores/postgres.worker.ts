@@ -6,7 +6,7 @@ import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 import type { Turn } from './postgres-fleet.js';
-import { TIMEOUTS } from './sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const store = postgresStore({ ...TIMEOUTS, connection: process.argv[2]! });
 const engine = new LockEngine({

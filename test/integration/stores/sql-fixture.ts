@@ -1,9 +1,6 @@
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import { elapse, until } from '../../support/time.js';
 
-/** Store timeouts that a stalled machine does not reach. */
-export const TIMEOUTS = { commandTimeout: 5_000, connectTimeout: 10_000 } as const;
-
 /** A ttl or interval that no test outlasts, which rules out expiry or polling as the cause of a result. */
 export const HOUR = 3_600_000;
 

@@ -6,7 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { AcquireRequest, LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { sqliteStore, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
-import { HOUR, TIMEOUTS } from './sql-fixture.js';
+import { HOUR } from './sql-fixture.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 export let folder: string;
 export let filename: string;

@@ -1,8 +1,8 @@
 import { fork, type ChildProcess } from 'node:child_process';
 import type { SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../../support/compiled.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
-import { TIMEOUTS } from './sql-fixture.js';
 
 export interface RaceOptions {
   readonly key: string;
