@@ -135,12 +135,17 @@ it('ends, and reports the first error, if its instances cannot be stopped', asyn
 });
 
 async function runs(...args: readonly string[]): Promise<readonly Run[]> {
-  const { stdout } = await demo('--json', ...args).catch((error: Error & { cause: { stdout: string } }) => {
+  try {
+    return parseRuns((await demo('--json', ...args)).stdout);
+  } catch (error) {
+    const { stdout } = ((error as Error).cause ?? {}) as { stdout?: string };
+    if (!stdout) throw error;
     // The output is one long line, of which a log may keep only the start.
-    if (error.cause.stdout !== '') expect(parseRuns(error.cause.stdout).filter(({ ok }) => !ok)).toEqual([]);
-    throw error;
-  });
-  return parseRuns(stdout);
+    const unexpected = parseRuns(stdout).filter(({ ok }) => !ok);
+    throw new Error(`Unexpected results:\n${unexpected.map((run) => JSON.stringify(run)).join('\n')}`, {
+      cause: error,
+    });
+  }
 }
 
 const parseRuns = (json: string): readonly Run[] => (JSON.parse(json) as { runs: Run[] }).runs;
