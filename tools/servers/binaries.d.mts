@@ -1,3 +1,4 @@
+export const CACHE_FOLDER: string;
 export function findBinary(name: string): string | undefined;
 export function binary(name: string): string;
 export function findMysqld(): string | undefined;

@@ -6,8 +6,8 @@ import { delimiter, join } from 'node:path';
 
 const { env } = process;
 
-/** Where `npm run setup:servers` creates its conda environments, one for each server. */
-export const CONDA_FOLDER = join(env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'nestjs-distributed-lock');
+/** Has a conda environment for each server that was installed that way, and the templates of the data folders. */
+export const CACHE_FOLDER = join(env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'nestjs-distributed-lock');
 
 const HOMEBREW = join(env.HOMEBREW_PREFIX || (process.arch === 'arm64' ? '/opt/homebrew' : '/usr/local'), 'opt');
 
@@ -37,7 +37,7 @@ export function findBinary(name) {
     ...entries('/usr/lib/postgresql'),
     ...entries('/usr', /^pgsql-/),
     ...entries(HOMEBREW, /^(postgresql|erlang)/),
-    ...entries(CONDA_FOLDER),
+    ...entries(CACHE_FOLDER),
   ];
   return [...(env.PATH ?? '').split(delimiter), '/usr/sbin', ...prefixes.map((prefix) => join(prefix, 'bin'))]
     .map((folder) => join(folder, name))
@@ -54,7 +54,7 @@ export function binary(name) {
 
 /** Finds the server of MySQL, as opposed to the `mysqld` alias that MariaDB installs. */
 export function findMysqld() {
-  const installed = [join(CONDA_FOLDER, 'mysql/bin/mysqld'), join(HOMEBREW, 'mysql@8.4/bin/mysqld')];
+  const installed = [join(CACHE_FOLDER, 'mysql/bin/mysqld'), join(HOMEBREW, 'mysql@8.4/bin/mysqld')];
   return env.MYSQLD || installed.find(isExecutable) || (findBinary('mariadbd') ? undefined : findBinary('mysqld'));
 }
 
@@ -62,7 +62,7 @@ export function findMysqld() {
  * Finds Redis 6.0, the oldest supported version. It is not in a `bin` folder, where {@link findBinary} would find it.
  */
 export function findRedis6() {
-  return env.REDIS6_SERVER || [join(CONDA_FOLDER, 'redis6/redis-server')].find(isExecutable);
+  return env.REDIS6_SERVER || [join(CACHE_FOLDER, 'redis6/redis-server')].find(isExecutable);
 }
 
 export function findMongod() {

@@ -11,7 +11,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { CONDA_FOLDER, findBinary, hasServer, serverUrl } from './binaries.mjs';
+import { CACHE_FOLDER, findBinary, hasServer, serverUrl } from './binaries.mjs';
 
 const STORE_SERVERS = {
   redis: { title: 'Redis and Redlock', apt: 'redis-server', brew: 'redis', conda: 'redis-server' },
@@ -107,7 +107,7 @@ const REDIS6_UNPACK = `
 function installRedis6() {
   const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
   if (!missing().includes('redis6') || !findBinary('apt-get') || !existsSync(keyring)) return;
-  const folder = join(CONDA_FOLDER, 'redis6');
+  const folder = join(CACHE_FOLDER, 'redis6');
   console.error(`Unpacking Redis 6.0 from Debian 11 in ${folder} …`);
   run('bash', '-c', REDIS6_UNPACK, 'bash', folder, keyring);
 }
@@ -124,7 +124,7 @@ function installWithConda() {
     // mysql and mysql8 share a package.
     if (hasServer(name)) continue;
     const { conda: spec, environment = name } = SERVERS[name];
-    const prefix = join(CONDA_FOLDER, environment);
+    const prefix = join(CACHE_FOLDER, environment);
     // An interrupted installation leaves a folder that conda refuses to reuse.
     if (existsSync(prefix)) rmSync(prefix, { recursive: true });
     console.error(`Installing ${spec} from conda-forge in ${prefix} …`);

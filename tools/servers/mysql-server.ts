@@ -1,9 +1,10 @@
 import { execFile } from 'node:child_process';
-import { mkdtemp, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { isAbsolute, join } from 'node:path';
 import { promisify } from 'node:util';
 import { binary, findMysqld, hasServer } from './binaries.mjs';
+import { fillDataFolder } from './data-folder.js';
 import { freePort } from './ports.js';
 import { ServerProcess } from './server-process.js';
 import { TestServer } from './test-server.js';
@@ -18,37 +19,41 @@ export interface MysqlServerOptions {
 // Both servers refuse to run as root unless an option allows it.
 const AS_ROOT = process.getuid?.() === 0 ? ['--user=root'] : [];
 
-/** How a server is installed and started: what the two have in common is below. */
+/** What differs between MariaDB and MySQL. */
 interface Product {
   readonly program: string;
   readonly args: readonly string[];
-  install(data: string, args: readonly string[], folder: string): Promise<unknown>;
+  /** Fills an empty data folder. `args` name it too, and `folder` is the server's temporary folder. */
+  install(data: string, args: readonly string[], folder: string): Promise<void>;
 }
 
 // A log that is small from the start: the default is 96 MB to write.
 const MARIADB_LOG = '--innodb-log-file-size=16M';
+const MYSQL_LOG = '--innodb-redo-log-capacity=16M';
 
 const mariadb: Product = {
   program: 'mariadbd',
   args: ['--skip-name-resolve', MARIADB_LOG],
-  install: (data, args) =>
-    run(
-      binary('mariadb-install-db'),
-      ['--no-defaults', data, '--auth-root-authentication-method=normal', MARIADB_LOG, ...args],
-      {
-        timeout: 60_000,
-      },
-    ),
+  install(data, args) {
+    const program = binary('mariadb-install-db');
+    const settings = ['--auth-root-authentication-method=normal', MARIADB_LOG];
+    return fillDataFolder(data, program, settings, () =>
+      run(program, ['--no-defaults', ...settings, ...args], { timeout: 60_000 }),
+    );
+  },
 };
 
 const mysql = (program: string): Product => ({
   program,
-  args: ['--mysqlx=OFF', '--innodb-redo-log-capacity=16M'],
+  args: ['--mysqlx=OFF', MYSQL_LOG],
   async install(data, args, folder) {
-    const file = join(folder, 'init.sql');
-    await writeFile(file, 'CREATE DATABASE test;\n');
-    await run(program, ['--no-defaults', data, '--initialize-insecure', `--init-file=${file}`, ...args], {
-      timeout: 60_000,
+    const settings = ['--initialize-insecure', MYSQL_LOG];
+    await fillDataFolder(data, isAbsolute(program) ? program : binary(program), settings, async () => {
+      const file = join(folder, 'init.sql');
+      await writeFile(file, 'CREATE DATABASE test;\n');
+      await run(program, ['--no-defaults', ...settings, `--init-file=${file}`, ...args], { timeout: 60_000 });
+      // Each copy then generates its own server_uuid, which replication requires.
+      await rm(join(data, 'auto.cnf'));
     });
   },
 });
@@ -117,7 +122,9 @@ export class MysqlServer extends TestServer {
   }
 
   async #install(): Promise<void> {
-    await product.install(`--datadir=${join(this.folder, 'data')}`, [this.#temporary, ...AS_ROOT], this.folder);
+    const data = join(this.folder, 'data');
+    await mkdir(data);
+    await product.install(data, [`--datadir=${data}`, this.#temporary, ...AS_ROOT], this.folder);
   }
 }
 

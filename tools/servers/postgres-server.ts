@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { binary } from './binaries.mjs';
+import { fillDataFolder } from './data-folder.js';
 import { freePort } from './ports.js';
 import { ServerProcess } from './server-process.js';
 import { TestServer } from './test-server.js';
@@ -43,8 +44,11 @@ export class PostgresServer extends TestServer {
 
   static async start(settings: Readonly<Record<string, string>> = {}): Promise<PostgresServer> {
     const folder = serverFolder('postgres-test-');
-    const options = ['-D', folder, '-U', USER, '--auth=trust', '--no-sync', '--encoding=UTF8', '--locale=C'];
-    await run(binary('initdb'), options, { ...serverUser(), cwd: folder, timeout: 60_000 });
+    const initdb = binary('initdb');
+    const args = ['-U', USER, '--auth=trust', '--no-sync', '--encoding=UTF8', '--locale=C'];
+    await fillDataFolder(folder, initdb, args, () =>
+      run(initdb, ['-D', folder, ...args], { ...serverUser(), cwd: folder, timeout: 60_000 }),
+    );
     const server = new PostgresServer(await freePort(), folder, settings);
     await server.run();
     return server;
