@@ -17,7 +17,7 @@ Module({
 const app = await NestFactory.create(AppModule, { logger: ['error'], abortOnError: false });
 app.setGlobalPrefix('api');
 await app.listen(0, '127.0.0.1');
-await app.get(LockService).acquire('order:1', { template: 'order:<id>' });
+const lock = await app.get(LockService).acquire('order:1', { template: 'order:<id>' });
 const url = `${await app.getUrl()}/api/admin/locks`;
 const headers = { operator: 'ann', 'content-type': 'application/json' };
 
@@ -32,4 +32,6 @@ assert.deepEqual(
   locks.rows.map(({ name }) => name),
   ['order:<id>'],
 );
+// Otherwise the shutdown would wait for it.
+await lock.release();
 await app.close();
