@@ -1,6 +1,6 @@
 import { buildSync } from 'esbuild';
 import { mkdirSync, renameSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 
 // Below test/, so that what only tests use is found from there.
 const FOLDER = join(process.cwd(), 'test/node_modules/.cache');
@@ -17,7 +17,7 @@ const files = new Map<string, string>();
 export function compiled(source: string): string {
   const known = files.get(source);
   if (known !== undefined) return known;
-  const file = join(FOLDER, basename(source, '.ts') + '.mjs');
+  const file = join(FOLDER, source.replaceAll('/', '-').replace(/\.ts$/, '.mjs'));
   const own = `${file}.${process.pid}`;
   mkdirSync(FOLDER, { recursive: true });
   buildSync({
