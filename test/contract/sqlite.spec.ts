@@ -1,43 +1,26 @@
-import { afterAll } from '@jest/globals';
-import Database from 'better-sqlite3';
-import type { LockStore } from '../../lib/core/contract/index.js';
-import { sqliteStore, type SqliteDriver } from '../../lib/stores/sql/sqlite/index.js';
-import { storeConformance } from '../../lib/testing/index.js';
-import { SqliteBackend } from '../support/stores/sqlite-backend.js';
+// This package is a prebuilt copy of `node:sqlite`, which Node.js 20 lacks. better-sqlite3 may have to be compiled, so
+// its run of the suite is in test/integration.
+import { describe, test } from '@jest/globals';
+import { DatabaseSync } from '@photostructure/sqlite';
+import type { ConformanceRunner } from '../../lib/testing/index.js';
+import { sqliteConformance } from '../support/stores/sqlite-conformance.js';
 
-const backend = new SqliteBackend();
-afterAll(() => backend.stop());
-
-function withDriver(timeout: number, setUp: (database: Database.Database) => unknown): LockStore {
-  class Configured extends Database {
-    constructor(filename: string, options?: Database.Options) {
-      super(filename, options);
-      setUp(this);
-    }
+class WithBigints extends DatabaseSync {
+  constructor(filename: string, options?: object) {
+    super(filename, { ...options, readBigInts: true });
   }
-  return sqliteStore({
-    filename: backend.filename,
-    driver: Configured as unknown as SqliteDriver,
-    commandTimeout: timeout,
-  });
 }
 
-storeConformance('sqlite', {
-  createStore: (timeout) =>
-    sqliteStore({ filename: backend.filename, driver: 'better-sqlite3', commandTimeout: timeout }),
-  guarantees: {
-    ownership: true,
-    fencing: 'global',
-    survivesFailover: false,
-    fifo: true,
-    reach: 'host',
-    expiry: 'lease',
-    wakeUp: 'poll',
+/** Unlike the other drivers, this one cuts a string off at its first NUL, as docs/stores/sqlite.md says. */
+const withoutNul: ConformanceRunner = {
+  describe,
+  test(name, body, timeout) {
+    if (name !== 'with control characters are different keys') test(name, body, timeout);
   },
-  modes: ['exclusive', 'shared', 'permits'],
-  clientSettings: {
-    'safe integers': (timeout) => withDriver(timeout, (database) => database.defaultSafeIntegers(true)),
-  },
-  createRefused: 'not applicable: it is a file',
-  hooks: backend.hooks(),
-});
+};
+
+sqliteConformance(
+  'sqlite with the API of node:sqlite',
+  { driver: DatabaseSync, settings: { bigints: WithBigints } },
+  withoutNul,
+);

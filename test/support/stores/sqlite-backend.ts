@@ -2,6 +2,7 @@ import { mkdtempSync, renameSync, rmSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import Database from 'better-sqlite3';
+import type { SqliteDriver } from '../../../lib/stores/sql/sqlite/index.js';
 import type { ConformanceHooks } from '../../../lib/testing/index.js';
 
 /** A database file in a folder of its own: what the conformance suite and the fault tests break. */
@@ -10,16 +11,19 @@ export class SqliteBackend {
   readonly #folder = mkdtempSync(join(this.#root, 'data-'));
   readonly filename = join(this.#folder, 'locks.db');
 
+  /** @param driver that of the stores in this process. Two copies of SQLite in one process miss each other's locks */
+  constructor(private readonly driver: SqliteDriver = Database) {}
+
   /** Keeps every other connection from writing until the function that it returns is called. */
   block(timeout = 1_000): () => void {
-    const database = new Database(this.filename, { timeout });
+    const database = new this.driver(this.filename, { timeout });
     try {
       database.exec('BEGIN IMMEDIATE');
     } catch (error) {
       database.close();
       throw error;
     }
-    return () => database.close();
+    return () => void database.close();
   }
 
   hooks(): ConformanceHooks {

@@ -1,7 +1,7 @@
 import { afterEach, expect, it, jest } from '@jest/globals';
 import { Injectable, Post, Sse } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import Database from 'better-sqlite3';
+import { DatabaseSync } from '@photostructure/sqlite';
 import { AsyncResource } from 'node:async_hooks';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
@@ -13,7 +13,7 @@ await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, Transactional } = await import('@nestjs-cls/transactional');
 
-const database = new Database(':memory:');
+const database = new DatabaseSync(':memory:');
 database.exec(`CREATE TABLE customer (id TEXT PRIMARY KEY);
   CREATE TABLE payment (customer TEXT REFERENCES customer DEFERRABLE INITIALLY DEFERRED)`);
 
@@ -21,7 +21,8 @@ const adapter = {
   optionsFactory: () => ({
     getFallbackInstance: () => database,
     async wrapWithTransaction(_options: unknown, body: () => Promise<unknown>, setTx: (tx: unknown) => void) {
-      setTx(database.exec('BEGIN'));
+      database.exec('BEGIN');
+      setTx(database);
       try {
         const result = await body();
         database.exec('COMMIT');
@@ -122,7 +123,7 @@ it('runs again after a failed commit, in the order @Idempotent, @DistributedLock
     [Idempotent('pay:<0>'), DistributedLock('customer:<0>'), Transactional()],
     (id) => database.prepare('INSERT INTO payment VALUES (?)').run(id).changes,
   );
-  await expect(payments.pay('ann')).rejects.toMatchObject({ code: 'SQLITE_CONSTRAINT_FOREIGNKEY' });
+  await expect(payments.pay('ann')).rejects.toMatchObject({ message: 'FOREIGN KEY constraint failed' });
   database.exec("INSERT INTO customer VALUES ('ann')");
   expect([await payments.pay('ann'), await payments.pay('ann')]).toEqual([1, 1]);
   expect(database.prepare('SELECT * FROM payment').all()).toHaveLength(1);
