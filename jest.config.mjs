@@ -1,4 +1,3 @@
-import { availableParallelism } from 'node:os';
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
 import { hasServer, serverUrl } from './tools/servers/binaries.mjs';
 
@@ -27,6 +26,7 @@ function unavailable(servers) {
 }
 
 const shared = {
+  runner: '<rootDir>/test/support/runner.mjs',
   testEnvironment: '<rootDir>/test/support/environment.mjs',
   // With lib, coverage also reports the files that no spec loads.
   roots: ['<rootDir>/lib', '<rootDir>/test'],
@@ -92,8 +92,8 @@ export default {
   ],
   testSequencer: '<rootDir>/test/support/sequencer.mjs',
   testTimeout: 60_000,
-  // Two per core, because the store specs spend about half of their time waiting for a server or a lease.
-  maxWorkers: Math.min(2 * availableParallelism(), 8),
+  // The limit for every phase of the runner.
+  maxWorkers: 10,
   // Jest never unloads the ES modules of a spec.
   workerIdleMemoryLimit: '800MB',
   // The default of 500 ms reports a leak whenever a large worker exits slowly on a busy machine.

@@ -1,0 +1,45 @@
+import { availableParallelism } from 'node:os';
+import { relative } from 'node:path/posix';
+import JestRunner from 'jest-runner';
+
+/**
+ * The phases of a run, in order. A spec belongs to the first that matches its path. A lease expires in real time, also
+ * while a compiler has the CPU, so only the specs that mostly wait share a core.
+ */
+const PHASES = [
+  // These wait for leases and timeouts in six of seven seconds, so they all run at once.
+  { specs: /^contract\//, workersPerCore: 5 },
+  // These keep a core busy. Those that also wait for a server need it to themselves.
+  { specs: /(^|\/)(unit|simulation|e2e|compiler|package)\/|^browser\/site\./, workersPerCore: 1 },
+  // The others wait for servers in about two of three seconds.
+  { specs: /./, workersPerCore: 2 },
+];
+
+/** Runs the specs in phases. Each has its own number of workers, of which `maxWorkers` is the limit. */
+export default class PhasedRunner {
+  supportsEventEmitters = true;
+  #listeners = new Set();
+
+  constructor(globalConfig, context) {
+    this.globalConfig = globalConfig;
+    this.context = context;
+  }
+
+  on(...listener) {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  async runTests(tests, watcher, options) {
+    const phaseOf = ({ path }) => PHASES.find(({ specs }) => specs.test(relative('test', path)));
+    for (const phase of PHASES) {
+      const own = tests.filter((test) => phaseOf(test) === phase);
+      if (own.length === 0 || watcher.isInterrupted()) continue;
+      const workers = phase.workersPerCore * availableParallelism();
+      const maxWorkers = Math.min(workers, own.length, this.globalConfig.maxWorkers);
+      const runner = new JestRunner({ ...this.globalConfig, maxWorkers }, this.context);
+      for (const listener of this.#listeners) runner.on(...listener);
+      await runner.runTests(own, watcher, options);
+    }
+  }
+}
