@@ -57,7 +57,8 @@ export default {
       'sample-app',
       'lib',
     ]),
-    folder('tests-share-only-support', '^test/([^/]+)/', [
+    // The nightly specs repeat those of the other folders.
+    folder('tests-share-only-support', '^test/(?!nightly/)([^/]+)/', [
       'test/($1|support)',
       'tools',
       'scripts',

@@ -8,6 +8,7 @@ const SERVERS = [
   'postgres',
   'pgbouncer',
   'mysql',
+  'mysql8',
   'mongodb',
   'etcd',
   'zookeeper',
@@ -66,18 +67,25 @@ const project = (displayName, patterns, { ignore = [], servers = SERVERS, global
 /** @type {import('jest').Config} */
 export default {
   projects: [
-    // `npm test` runs these four.
-    project('unit', ['unit/**/*'], { servers: ['sqlite'] }),
+    // Level 1: `npm test`.
+    project('unit', ['unit/**/*'], { servers: [] }),
     project('simulation', ['simulation/**/*']),
     project('e2e', ['e2e/**/*']),
-    project('contract', ['contract/*']),
+    // This one runs SQLite without better-sqlite3.
+    project('contract', ['contract/*'], { servers: SERVERS.filter((name) => name !== 'sqlite') }),
 
+    // Level 2: `.ci/run` adds these.
     project('integration', ['integration/**/*']),
-    // Repeats on MySQL what the other projects run on MariaDB, if both are installed.
+    project('faults', ['faults/**/*']),
+    project('browser', ['browser/**/*']),
+    project('package', ['package/*']),
+
+    // Level 3: `npm run test:all` adds these.
+    project('nightly', ['nightly/**/*']),
+    // Repeats on MySQL what the integration specs run on MariaDB, if both are installed.
     project(
       'mysql8',
       [
-        'contract/mysql',
         'integration/**/{mysql,mysql.*,*.mysql,*.mysql.*}',
         'integration/{docs/sql,fencing/fencing,idempotency/records,pools/pools}',
       ],
@@ -86,9 +94,6 @@ export default {
         globals: { PREFER_MYSQL: true },
       },
     ),
-    project('faults', ['faults/**/*']),
-    project('browser', ['browser/**/*']),
-    project('package', ['package/*']),
   ],
   testSequencer: '<rootDir>/test/support/sequencer.mjs',
   testTimeout: 60_000,

@@ -1,7 +1,8 @@
 // Installs missing packages, so that every npm script works in a fresh clone. Writes to stderr only.
 //
-// Usage: node scripts/bootstrap.mjs [--demo] [--build] [--sqlite]
+// Usage: node scripts/bootstrap.mjs [--demo | --test] [--build] [--sqlite]
 //   --demo    in a fresh clone, omit devDependencies. The packages of tools/demo suffice for the demo and the sample
+//   --test    install only the packages of the root and of test, which suffice for `npm test`
 //   --build   build dist if it is older than the sources
 //   --sqlite  download or compile the native addon of better-sqlite3
 import { spawnSync } from 'node:child_process';
@@ -36,7 +37,7 @@ function isInstalled(folders) {
   return folders.every(isComplete) && Object.keys(installed).every(isCurrent);
 }
 
-function install({ demo }) {
+function install({ demo, test }) {
   if (lstatSync('node_modules', { throwIfNoEntry: false })?.isSymbolicLink()) {
     console.error('node_modules is out of date, but is a symbolic link. Run npm install in the checkout that owns it.');
     return;
@@ -49,6 +50,9 @@ function install({ demo }) {
     '--no-dry-run',
     // Omitting devDependencies would remove those that are already installed.
     demo && !existsSync('node_modules/jest') ? '--omit=dev' : '--include=dev',
+    // Adding the sample or the demo would install every workspace, through their link to the root. If the site is
+    // installed, all are, and all must be updated.
+    test && !existsSync('node_modules/vitepress') ? '--include-workspace-root --workspace=test' : '',
   ];
   if (!run(command.join(' '))) fail('npm install failed.');
 }
@@ -73,9 +77,10 @@ function buildBetterSqlite3() {
 }
 
 const flag = { type: 'boolean' };
-const { values } = parseArgs({ options: { demo: flag, build: flag, sqlite: flag } });
+const { values } = parseArgs({ options: { demo: flag, test: flag, build: flag, sqlite: flag } });
 
-if (!isInstalled(values.demo ? ['tools/demo'] : ['', ...readJson('package.json').workspaces])) install(values);
+const workspaces = values.test ? ['test'] : readJson('package.json').workspaces;
+if (!isInstalled(values.demo ? ['tools/demo'] : ['', ...workspaces])) install(values);
 if (values.sqlite && !existsSync(SQLITE_ADDON)) buildBetterSqlite3();
 if (values.build && !isBuilt()) {
   console.error('Building the library …');

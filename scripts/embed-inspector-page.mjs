@@ -1,5 +1,5 @@
 // Writes the inspector's static files into a module, because separate files would be missing from an application's
-// bundle. Git ignores the module. The build runs this script.
+// bundle. Git ignores the module. The build runs this script, and so does `npm test`, which needs no build.
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 
 const folder = new URL('../lib/inspector/page/', import.meta.url);

@@ -34,8 +34,7 @@ jobs:
   test:
     name: ${{ matrix.project || 'npm test' }} on Node.js ${{ matrix.node }}
     runs-on: ubuntu-24.04
-    # All of .ci/run has taken 65 minutes on two cores, so one part of it stays well below this.
-    timeout-minutes: 90
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -44,9 +43,8 @@ jobs:
           - { node: 22 }
           - { node: 24 }
           - { node: 26 }
-          # The Jest projects that `npm test` leaves out.
+          # The Jest projects of level 2. nightly.yml also runs those of level 3.
           - { node: 24, project: integration }
-          - { node: 24, project: mysql8 }
           - { node: 24, project: faults }
           - { node: 24, project: browser }
           - { node: 24, project: package }
@@ -62,6 +60,6 @@ jobs:
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
       # Without root, `npm test` alone would leave out the stores whose server is missing.
       - if: ${{ !matrix.project }}
-        run: npm run setup:servers && npm test -- --ci
+        run: node tools/servers/install.mjs && npm test -- --ci
       - if: ${{ matrix.project }}
         run: npm run test:all -- --selectProjects ${{ matrix.project }} --ci

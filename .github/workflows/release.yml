@@ -43,10 +43,15 @@ jobs:
     needs: pack
     uses: ./.github/workflows/ci.yml
 
+  test-all:
+    name: Test every combination
+    needs: pack
+    uses: ./.github/workflows/nightly.yml
+
   # A separate job, so that no dependency or build script runs with the credentials.
   publish:
     name: Publish to npm
-    needs: [pack, test]
+    needs: [pack, test, test-all]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     environment: npm

@@ -1,4 +1,4 @@
-// Drives the page as a visitor does, and compares it with the database. test/faults/demo.spec.ts runs every strategy.
+// Drives the page as a visitor does, and compares it with the database. `npm run demo` runs every strategy.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
 import { barriersOf, TestBrowser, writePicture } from './browser.js';

@@ -1,90 +1,9 @@
+// The options and the output of the demo. `npm run demo` checks the verdict of every strategy by itself.
 import { expect, it, jest } from '@jest/globals';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { hasServer } from '../../tools/servers/binaries.mjs';
+import { demo, demoWith, EXPECTED, runs, TIMEOUT_MS } from './demo-command.js';
 
-jest.setTimeout(240_000);
-
-/** The expected verdict of each strategy. */
-const EXPECTED = {
-  'flash-sale': {
-    unprotected: 'fault',
-    'local-mutex': 'fault',
-    lock: 'right',
-    'lock-holder-killed': 'right',
-    buckets: 'right',
-    update: 'right',
-  },
-  'payment-callback': {
-    unprotected: 'fault',
-    'without-lock': 'right',
-    'without-record': 'right',
-    'without-constraint': 'right',
-    'all-layers': 'right',
-  },
-  'cluster-cron': {
-    plain: 'fault',
-    'one-instance': 'right',
-    'without-overlapping': 'right',
-    'instance-killed': 'right',
-    'instance-paused': 'right',
-    'instance-stopped': 'right',
-  },
-  transfer: {
-    unprotected: 'fault',
-    'one-by-one': 'fault',
-    together: 'right',
-  },
-  settlement: {
-    'fixed-ttl': 'fault',
-    renewed: 'right',
-    paused: 'fault',
-    fenced: 'right',
-  },
-};
-
-/** The stores have their own suites. These runs check only that the demo starts and configures each of them. */
-const SMOKE_RUNS = [
-  ['redis', ['flash-sale/lock']],
-  ['redlock', ['flash-sale/lock']],
-  ['mysql', ['flash-sale/lock']],
-  ['mongodb', ['flash-sale/lock']],
-  ['etcd', ['flash-sale/lock']],
-  // The session timeout, not the ttl, releases the lock of a paused holder.
-  ['zookeeper', ['settlement/fenced']],
-  // PostgreSQL also holds the data, so these runs cover the SQL of each module.
-  [
-    'postgres',
-    [
-      'flash-sale/buckets',
-      'flash-sale/update',
-      'payment-callback/without-lock',
-      'cluster-cron/one-instance',
-      'transfer/together',
-      'settlement/fenced',
-    ],
-  ],
-] as const;
-
-interface Run {
-  readonly scenario: string;
-  readonly protection: string;
-  readonly figures: Readonly<Record<string, number>>;
-  readonly faults: number;
-  readonly problems: readonly string[];
-  readonly ok: boolean;
-}
-
-it('on SQLite, every fault occurs without protection and none with it', async () => {
-  const verdicts: Record<string, Record<string, string>> = {};
-  const columns: Record<string, string[]> = {};
-  for (const { scenario, protection, figures, faults } of await runs()) {
-    (verdicts[scenario] ??= {})[protection] = faults > 0 ? 'fault' : 'right';
-    // No table has blank cells.
-    expect(Object.keys(figures)).toEqual((columns[scenario] ??= Object.keys(figures)));
-  }
-  expect(verdicts).toEqual(EXPECTED);
-});
+jest.setTimeout(TIMEOUT_MS);
 
 it('--help lists every strategy', async () => {
   const { stdout } = await demo('--help');
@@ -94,9 +13,18 @@ it('--help lists every strategy', async () => {
   );
 });
 
-for (const [store, strategies] of SMOKE_RUNS.filter(([name]) => hasServer(name))) {
-  it(`runs with its locks in ${store}`, async () => {
-    expect(await runs('--store', store, ...strategies)).toMatchObject(
+if (hasServer('postgres')) {
+  // PostgreSQL also holds the data, so these runs cover the SQL of each module.
+  it('runs with its locks in postgres', async () => {
+    const strategies = [
+      'flash-sale/buckets',
+      'flash-sale/update',
+      'payment-callback/without-lock',
+      'cluster-cron/one-instance',
+      'transfer/together',
+      'settlement/fenced',
+    ];
+    expect(await runs('--store', 'postgres', ...strategies)).toMatchObject(
       strategies.map(() => ({ faults: 0, problems: [] })),
     );
   });
@@ -133,32 +61,3 @@ it('ends, and reports the first error, if its instances cannot be stopped', asyn
     cause: { code: 1, killed: false },
   });
 });
-
-async function runs(...args: readonly string[]): Promise<readonly Run[]> {
-  try {
-    return parseRuns((await demo('--json', ...args)).stdout);
-  } catch (error) {
-    const { stdout } = ((error as Error).cause ?? {}) as { stdout?: string };
-    if (!stdout) throw error;
-    // The output is one long line, of which a log may keep only the start.
-    const unexpected = parseRuns(stdout).filter(({ ok }) => !ok);
-    throw new Error(`Unexpected results:\n${unexpected.map((run) => JSON.stringify(run)).join('\n')}`, {
-      cause: error,
-    });
-  }
-}
-
-const parseRuns = (json: string): readonly Run[] => (JSON.parse(json) as { runs: Run[] }).runs;
-
-const demo = (...args: readonly string[]) => demoWith({}, args);
-
-/** Runs the demo. Rejects with its output unless it exits with status 0. */
-async function demoWith(variables: object, args: readonly string[]) {
-  const options = { env: { ...process.env, NODE_OPTIONS: '', ...variables }, timeout: 230_000 };
-  try {
-    return await promisify(execFile)(process.execPath, ['tools/demo/cli/demo.mjs', '--quick', ...args], options);
-  } catch (cause) {
-    const { message, stdout } = cause as Error & { stdout: string };
-    throw new Error(message + stdout, { cause });
-  }
-}

@@ -70,7 +70,7 @@ interface InstallOptions {
 }
 
 /** A temporary folder with a tarball of the current `dist`, and the projects that install it. */
-class Sandbox {
+export class Sandbox {
   tarball = '';
   /** The paths in the tarball. */
   files: string[] = [];

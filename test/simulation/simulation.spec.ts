@@ -1,19 +1,5 @@
-import { spawnSync } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from '@jest/globals';
-
-const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
-const TIMEOUT_MS = 300_000;
-
-/** Runs in a child process, because Jest's sandbox does not see unhandled rejections. */
-function simulate(...args: string[]) {
-  const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', 'tsx', MAIN, ...args], {
-    encoding: 'utf8',
-    timeout: TIMEOUT_MS,
-    maxBuffer: Infinity,
-  });
-  return { status, stdout, stderr };
-}
+import { simulate } from '../support/simulate.js';
 
 function histories(...args: string[]): string[] {
   const { stdout } = simulate('--history', ...args);
@@ -21,47 +7,23 @@ function histories(...args: string[]): string[] {
 }
 
 describe('the simulation', () => {
-  it('finds no violation in the fixed seeds', () => {
-    expect(simulate('--seeds', '800')).toMatchObject({ status: 0, stdout: '800 of 800 seeds passed.\n' });
-  });
-
-  it('finds no violation in the fixed seeds of the leader workload', () => {
-    expect(simulate('--workload', 'leaders', '--seeds', '200')).toMatchObject({
+  // test/integration/simulation runs five times as many.
+  it.each([
+    ['locks', 160],
+    ['leaders', 40],
+    ['jobs', 80],
+    ['idempotency', 60],
+    ['detach', 60],
+    ['overload', 12],
+  ])('finds no violation of the %s workload in its first %i seeds', (workload, seeds) => {
+    expect(simulate('--workload', workload, '--seeds', String(seeds))).toMatchObject({
       status: 0,
-      stdout: '200 of 200 seeds passed.\n',
-    });
-  });
-
-  it('neither misses nor repeats any of 10,000 ticks of a job', () => {
-    expect(simulate('--workload', 'jobs', '--seeds', '400')).toMatchObject({
-      status: 0,
-      stdout: '400 of 400 seeds passed.\n',
+      stdout: `${seeds} of ${seeds} seeds passed.\n`,
     });
   });
 
   it('does not revive a lease whose renewal is confirmed just as it expires', () => {
     expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
-  });
-
-  it('finds no violation in the fixed seeds of the idempotency workload', () => {
-    expect(simulate('--workload', 'idempotency', '--seeds', '300')).toMatchObject({
-      status: 0,
-      stdout: '300 of 300 seeds passed.\n',
-    });
-  });
-
-  it('finds no violation in the fixed seeds of the detach workload', () => {
-    expect(simulate('--workload', 'detach', '--seeds', '300')).toMatchObject({
-      status: 0,
-      stdout: '300 of 300 seeds passed.\n',
-    });
-  });
-
-  it('keeps an overloaded key at its capacity, in the fixed seeds of the overload workload', () => {
-    expect(simulate('--workload', 'overload', '--seeds', '60')).toMatchObject({
-      status: 0,
-      stdout: '60 of 60 seeds passed.\n',
-    });
   });
 
   it('replays a seed exactly, whichever seeds ran before it', () => {

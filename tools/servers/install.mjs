@@ -1,7 +1,8 @@
 // Installs the servers that the tests start, with apt, Homebrew or conda-forge. Fails if one is still missing.
 //
 // Usage: npm run setup:servers [-- <options>] [<server> ...]
-//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0, PgBouncer, RabbitMQ and Chromium, for test:all
+//   --all       also MariaDB and MySQL 8.4 side by side, Redis 6.0, PgBouncer, RabbitMQ and Chromium, for the
+//               second and third level of tests
 //   --conda     use conda-forge only, which needs no root
 //   --optional  use neither sudo nor Homebrew, and succeed even if a server is missing
 //   --report    install nothing, and list what the tests leave out
@@ -26,10 +27,10 @@ const STORE_SERVERS = {
     brew: 'zookeeper',
     manual: 'install Java, unpack a release and set ZOOKEEPER_HOME',
   },
-  sqlite: { title: 'SQLite', manual: 'install Python and a C++ compiler, then run npm rebuild better-sqlite3' },
 };
 const SERVERS = {
   ...STORE_SERVERS,
+  sqlite: { title: 'better-sqlite3', manual: 'install Python and a C++ compiler, then run npm rebuild better-sqlite3' },
   pgbouncer: { title: 'PgBouncer', apt: 'pgbouncer', brew: 'pgbouncer' },
   mariadb: { title: 'MariaDB', apt: 'mariadb-server', brew: 'mariadb' },
   mysql8: {
@@ -143,7 +144,7 @@ function install() {
 
 function reportNotRun() {
   if (missing().length === 0) return;
-  console.log('\nNot run, because the server or driver is not installed:');
+  console.log('\nNot run, because the server is not installed:');
   for (const name of missing()) {
     const exception = serverUrl(name) ? ` (except the contract tests, on TEST_${name.toUpperCase()}_URL)` : '';
     console.log(`  - ${SERVERS[name].title}${exception}`);

@@ -7,6 +7,23 @@ import { mysqlSettings } from './mysql-settings.js';
 import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
 
+const GUARANTEES: StoreConformance['guarantees'] = {
+  ownership: true,
+  fencing: 'global',
+  survivesFailover: false,
+  fifo: true,
+  reach: 'network',
+  expiry: 'lease',
+  wakeUp: 'poll',
+};
+
+const table = 'conformance';
+const options = (timeout: number) => ({
+  table,
+  commandTimeout: timeout,
+  connectTimeout: 1.5 * timeout,
+});
+
 /**
  * Defines the conformance tests of the store.
  *
@@ -15,13 +32,6 @@ import { socketOutages } from './socket-outages.js';
 export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Promise<void> {
   const backend = hosted?.backend ?? (await MysqlBackend.start());
   if (!hosted) afterAll(() => backend.stop());
-  const table = 'conformance';
-
-  const options = (timeout: number) => ({
-    table,
-    commandTimeout: timeout,
-    connectTimeout: 1.5 * timeout,
-  });
 
   const hooks = backend.hooks(table);
 
@@ -31,23 +41,22 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
       : mysqlSettings(backend.url, (pool, timeout) => mysqlStore({ ...options(timeout), pool })),
-    guarantees: {
-      ownership: true,
-      fencing: 'global',
-      survivesFailover: false,
-      fifo: true,
-      reach: 'network',
-      expiry: 'lease',
-      wakeUp: 'poll',
-    },
+    guarantees: GUARANTEES,
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--table', table) : hooks,
   };
   storeConformance(`mysql${hosted ? ', restricted' : ''}`, conformance);
-  if (hosted) return;
+}
+
+/** Defines the outage tests of the store over a Unix socket, on a new server. */
+export async function mysqlSocketOutages(): Promise<void> {
+  const backend = await MysqlBackend.start();
+  afterAll(() => backend.stop());
 
   const url = new URL(backend.url);
   url.searchParams.set('socketPath', await backend.proxy.listenOnSocket());
-  socketOutages(conformance, (timeout) => mysqlStore({ ...options(timeout), connection: url }));
+  socketOutages({ guarantees: GUARANTEES, hooks: backend.hooks(table) }, (timeout) =>
+    mysqlStore({ ...options(timeout), connection: url }),
+  );
 }

@@ -8,6 +8,24 @@ import { PostgresBackend } from './postgres-backend.js';
 import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
 
+const GUARANTEES: StoreConformance['guarantees'] = {
+  ownership: true,
+  fencing: 'global',
+  survivesFailover: false,
+  fifo: true,
+  reach: 'network',
+  expiry: 'lease',
+  wakeUp: 'push',
+};
+
+const table = 'conformance';
+const options = (timeout: number) => ({
+  table,
+  commandTimeout: timeout,
+  connectTimeout: 1.5 * timeout,
+  keepAlive: '9s' as const,
+});
+
 /**
  * Defines the conformance tests of the store.
  *
@@ -16,13 +34,6 @@ import { socketOutages } from './socket-outages.js';
 export async function postgresConformance(hosted?: HostedServer<PostgresBackend>): Promise<void> {
   const backend = hosted?.backend ?? (await PostgresBackend.start());
   if (!hosted) afterAll(() => backend.stop());
-  const table = 'conformance';
-  const options = (timeout: number) => ({
-    table,
-    commandTimeout: timeout,
-    connectTimeout: 1.5 * timeout,
-    keepAlive: '9s' as const,
-  });
 
   const hooks = backend.hooks(table);
 
@@ -32,23 +43,22 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
     clientSettings: hosted
       ? 'not applicable: parsing does not depend on privileges'
       : pgSettings(backend.url, (pool, timeout) => postgresStore({ ...options(timeout), pool })),
-    guarantees: {
-      ownership: true,
-      fencing: 'global',
-      survivesFailover: false,
-      fifo: true,
-      reach: 'network',
-      expiry: 'lease',
-      wakeUp: 'push',
-    },
+    guarantees: GUARANTEES,
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--table', table) : hooks,
   };
   storeConformance(`postgres${hosted ? ', restricted' : ''}`, conformance);
-  if (hosted) return;
+}
+
+/** Defines the outage tests of the store over a Unix socket, on a new server. */
+export async function postgresSocketOutages(): Promise<void> {
+  const backend = await PostgresBackend.start();
+  afterAll(() => backend.stop());
 
   const url = new URL(backend.url);
   url.searchParams.set('host', dirname(await backend.proxy.listenOnSocket(`.s.PGSQL.${url.port}`)));
-  socketOutages(conformance, (timeout) => postgresStore({ ...options(timeout), connection: url }));
+  socketOutages({ guarantees: GUARANTEES, hooks: backend.hooks(table) }, (timeout) =>
+    postgresStore({ ...options(timeout), connection: url }),
+  );
 }

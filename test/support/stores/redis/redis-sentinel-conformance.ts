@@ -1,16 +1,12 @@
-import { afterAll, afterEach, describe } from '@jest/globals';
-import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import type { TestClient } from '../../support/stores/redis/redis-clients.js';
-import {
-  connectBySentinel,
-  RedisSentinelBackend,
-  type SentinelSet,
-} from '../../support/stores/redis/redis-sentinel-backend.js';
-import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
-import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';
+import { afterEach, describe } from '@jest/globals';
+import type { LockStore } from '../../../../lib/core/contract/index.js';
+import { redisStore } from '../../../../lib/stores/redis/store/index.js';
+import { storeConformance } from '../../../../lib/testing/index.js';
+import type { TestClient } from './redis-clients.js';
+import { connectBySentinel, type RedisSentinelBackend, type SentinelSet } from './redis-sentinel-backend.js';
+import { ALL_MAPPED } from './redis-settings.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
+import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 interface Variant {
   readonly family: string;
@@ -18,17 +14,19 @@ interface Variant {
   readonly options?: object;
 }
 
-const variants: Record<string, Variant> = {
+const VARIANTS = {
   ioredis: { family: 'ioredis6' },
   // With the client's keyPrefix, each lock must still map to a single Redis key.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
-};
+} satisfies Record<string, Variant>;
 
-const backend = await RedisSentinelBackend.start();
-afterAll(() => backend.stop());
+/** Defines the conformance tests of the named clients. */
+export function sentinelConformance(backend: RedisSentinelBackend, names: readonly (keyof typeof VARIANTS)[]): void {
+  for (const name of names) describe(name, () => defineVariant(backend, name, VARIANTS[name]));
+}
 
-describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
+function defineVariant(backend: RedisSentinelBackend, name: string, { family, keyPrefix, options }: Variant): void {
   const clients: TestClient[] = [];
   // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
@@ -56,4 +54,4 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
     guarantees: REDIS_GUARANTEES,
     hooks: backend.hooks(),
   });
-});
+}

@@ -51,18 +51,18 @@ import {
   toArray,
   Observable,
 } from 'rxjs';
-import { DistributedLock, LockService, type LockModuleOptions } from '../../lib/index.js';
-import { redisStore } from '../../lib/stores/redis/store/index.js';
-import { hasServer } from '../../tools/servers/binaries.mjs';
-import { MongodbReplicaSet } from '../../tools/servers/mongodb-replica-set.js';
-import { freePort } from '../../tools/servers/ports.js';
-import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { TcpProxy } from '../../tools/servers/tcp-proxy.js';
-import { useCleanUps } from '../support/clean-ups.js';
-import { Gate, nextTurn, until } from '../support/time.js';
-import { ErrorLog, lockModule } from '../support/nest/application.js';
-import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
-import { clientOf } from '../support/nest/rpc-client.js';
+import { DistributedLock, LockService, type LockModuleOptions } from '../../../lib/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { MongodbReplicaSet } from '../../../tools/servers/mongodb-replica-set.js';
+import { freePort } from '../../../tools/servers/ports.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { Gate, nextTurn, until } from '../../support/time.js';
+import { ErrorLog, lockModule } from '../../support/nest/application.js';
+import { listen, platforms, watchDisconnects, type Platform } from '../../support/nest/platforms.js';
+import { clientOf } from '../../support/nest/rpc-client.js';
 
 /** An error of the application that resembles one of the package. */
 class OrderError extends Error {

@@ -1,6 +1,6 @@
 import { findRedis6 } from '../../../tools/servers/binaries.mjs';
 import { clientFamily } from '../../support/stores/redis/redis-clients.js';
-import { lockContract, recordContract, startServer } from './redis-profiles.js';
+import { lockContract, recordContract, startServer } from '../../support/stores/redis/redis-profiles.js';
 
 const { url, hooks } = await startServer([], findRedis6());
 

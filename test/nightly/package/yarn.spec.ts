@@ -2,10 +2,19 @@
 // declared.
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
-import { hasServer } from '../../tools/servers/binaries.mjs';
-import { MongodbServer } from '../../tools/servers/mongodb-server.js';
-import { sharedRedis } from '../../tools/servers/redis/redis-server.js';
-import { NEST_VERSIONS, npm, OPTIONAL_PEERS, pinned, run, SUBPATHS, TIMEOUT_MS, useSandbox } from './project.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
+import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
+import {
+  NEST_VERSIONS,
+  npm,
+  OPTIONAL_PEERS,
+  pinned,
+  run,
+  SUBPATHS,
+  TIMEOUT_MS,
+  useSandbox,
+} from '../../package/project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();

@@ -1,16 +1,12 @@
-import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
-import type { LockStore } from '../../../lib/core/contract/index.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { storeConformance } from '../../../lib/testing/index.js';
-import { RedisClusterBackend } from '../../support/stores/redis/redis-cluster-backend.js';
-import {
-  clusterClients,
-  type ClusterFamily,
-  type TestClusterClient,
-} from '../../support/stores/redis/redis-cluster-clients.js';
-import type { Address } from '../../../tools/servers/redis/redis-cluster.js';
-import { ALL_MAPPED } from '../../support/stores/redis/redis-settings.js';
-import { REFUSED, REFUSED_TIMEOUT_MS } from '../../support/stores/refused.js';
+import { afterEach, describe } from '@jest/globals';
+import type { LockStore } from '../../../../lib/core/contract/index.js';
+import { redisStore } from '../../../../lib/stores/redis/store/index.js';
+import { storeConformance } from '../../../../lib/testing/index.js';
+import type { RedisClusterBackend } from './redis-cluster-backend.js';
+import { clusterClients, type ClusterFamily, type TestClusterClient } from './redis-cluster-clients.js';
+import type { Address } from '../../../../tools/servers/redis/redis-cluster.js';
+import { ALL_MAPPED } from './redis-settings.js';
+import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
 
 interface Variant {
   readonly family: ClusterFamily;
@@ -18,17 +14,19 @@ interface Variant {
   readonly options?: object;
 }
 
-const variants: Record<string, Variant> = {
+const VARIANTS = {
   ioredis: { family: 'ioredis6' },
   // With the client's keyPrefix, each lock must still share a slot with its queue and its counter.
   ioredis5: { family: 'ioredis5', keyPrefix: 'app:' },
   redis: { family: 'redis6', options: ALL_MAPPED },
-};
+} satisfies Record<string, Variant>;
 
-const backend = await RedisClusterBackend.start();
-afterAll(() => backend.stop());
+/** Defines the conformance tests of the named clients. */
+export function clusterConformance(backend: RedisClusterBackend, names: readonly (keyof typeof VARIANTS)[]): void {
+  for (const name of names) describe(name, () => defineVariant(backend, name, VARIANTS[name]));
+}
 
-describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, options }) => {
+function defineVariant(backend: RedisClusterBackend, name: string, { family, keyPrefix, options }: Variant): void {
   const clients: TestClusterClient[] = [];
   // Otherwise, each of them would reconnect at every fault.
   afterEach(() => clients.splice(0).forEach((client) => client.close()));
@@ -66,14 +64,4 @@ describe.each(Object.entries(variants))('%s', (name, { family, keyPrefix, option
     },
     hooks: backend.hooks(),
   });
-});
-
-// That version does not report readiness.
-test('a node-redis 5 cluster client is refused when the store is created', async () => {
-  const { client, close } = await clusterClients.redis5({ nodes: backend.cluster.nodes });
-  try {
-    expect(() => redisStore({ client })).toThrow(/client is .*cluster.*createCluster\(\)` of redis 6/);
-  } finally {
-    close();
-  }
-});
+}

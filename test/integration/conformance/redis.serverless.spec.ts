@@ -1,7 +1,7 @@
 import { afterAll } from '@jest/globals';
 import { ServerlessRedis } from '../../support/stores/redis/hosted-redis.js';
 import { clientFamily } from '../../support/stores/redis/redis-clients.js';
-import { lockContract, recordContract } from './redis-profiles.js';
+import { lockContract, recordContract } from '../../support/stores/redis/redis-profiles.js';
 
 const serverless = await ServerlessRedis.start();
 afterAll(() => serverless.stop());

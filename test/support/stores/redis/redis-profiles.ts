@@ -1,10 +1,10 @@
 import { afterAll, afterEach, describe } from '@jest/globals';
-import type { StoreGuarantees } from '../../../lib/core/contract/index.js';
-import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
-import { redisRecords, redisStore, type RedisClient } from '../../../lib/stores/redis/store/index.js';
-import { recordConformance, storeConformance, type ConformanceHooks } from '../../../lib/testing/index.js';
-import { RedlockBackend } from '../../support/stores/redis/redlock-backend.js';
-import { REDIS_GUARANTEES } from '../../support/stores/redis/redis-guarantees.js';
+import type { StoreGuarantees } from '../../../../lib/core/contract/index.js';
+import { redlockStore } from '../../../../lib/stores/redis/redlock/index.js';
+import { redisRecords, redisStore, type RedisClient } from '../../../../lib/stores/redis/store/index.js';
+import { recordConformance, storeConformance, type ConformanceHooks } from '../../../../lib/testing/index.js';
+import { RedlockBackend } from './redlock-backend.js';
+import { REDIS_GUARANTEES } from './redis-guarantees.js';
 
 const ELSEWHERE = 'not applicable: tested without restrictions';
 

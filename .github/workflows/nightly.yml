@@ -1,0 +1,28 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+  # From release.yml.
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    name: npm run test:all
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      # Provides MySQL 8.4 and MongoDB from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Remove the runner's MySQL, which conflicts with MariaDB
+        run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
+      - run: npm run test:all -- --ci

@@ -1,0 +1,134 @@
+// Runs the programs in consumers/. Each makes its own assertions, and fails with a non-zero exit code.
+import { beforeAll, describe, expect, test } from '@jest/globals';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import ts from 'typescript';
+import { examples } from '../support/documentation.js';
+import {
+  NEST_VERSIONS,
+  nodePackage,
+  OPTIONAL_PEERS,
+  pinned,
+  run,
+  SUBPATHS,
+  useSandbox,
+  type NestMajor,
+  type Sandbox,
+} from './project.js';
+
+interface Versions {
+  readonly nest: NestMajor;
+  readonly node: number;
+}
+
+/** Defines a group of tests. `runNode` runs that version of Node.js in the project of that version of Nest. */
+type Group = (runNode: (...args: string[]) => Promise<string>, versions: Versions) => void;
+
+const EXPORTS = JSON.stringify({ subpaths: SUBPATHS, peers: OPTIONAL_PEERS });
+const JEST = ['../node_modules/jest/bin/jest.js', '--runInBand', '--cacheDirectory=../jest-cache', '--runTestsByPath'];
+const VM_MODULES = '--experimental-vm-modules';
+
+/** Returns a sandbox with a project for each of these versions of Nest, and these versions of Node.js. */
+export function useProjects(majors: readonly NestMajor[], nodeMajors: readonly number[]): Sandbox {
+  const sandbox = useSandbox();
+  beforeAll(async () => {
+    // Installed above the projects, so that all of them find the runners.
+    await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...nodeMajors.map(nodePackage)]);
+    for (const nest of majors) {
+      const { core, schedule } = NEST_VERSIONS[nest];
+      const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${core}`, `@nestjs/schedule@${schedule}`];
+      await sandbox.createProject(nest, packages, { resolvePeers: true });
+    }
+  });
+  return sandbox;
+}
+
+/** Defines groups of tests for one pair of versions. */
+export function testOn(sandbox: Sandbox, { nest, node }: Versions, groups: readonly Group[]): void {
+  const runNode = (...args: string[]) =>
+    run(sandbox.path(`node_modules/node-${node}/bin/node`), args, sandbox.path(`nest-${nest}`));
+  describe(`Nest ${nest} on Node ${node}`, () => {
+    for (const group of groups) group(runNode, { nest, node });
+  });
+}
+
+export const applications: Group = (runNode) => {
+  test.each(['application.mjs', 'application.cjs'])('%s locks with the service and the decorator', async (file) => {
+    expect(await runNode(file)).toContain('as expected');
+  });
+};
+
+export const features: Group = (runNode, { nest, node }) => {
+  const esmOnly = nest >= 12;
+
+  test.each([
+    ['every subpath can be imported without optional peers', ['import-all.mjs', EXPORTS]],
+    ['every subpath can be required without optional peers', ['require-all.cjs', EXPORTS]],
+    ['import and require return the same classes', ['one-class.mjs', EXPORTS]],
+    ['a store serves @nestjs/locks', ['nestjs-locks.mjs']],
+    ['an idempotent route replays its response', ['idempotency.mjs']],
+    ['handlers get lock errors and cover their interceptors, with no prototype modified', ['handlers.mjs']],
+    ['a route responds if its file fails during the release, or if it has @Res() and is skipped', ['downloads.mjs']],
+    ['locks are granted in every shutdown hook', ['shutdown.mjs']],
+    ["only the scheduler's own call claims a tick", ['jobs.mjs']],
+    ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
+    ['the inspector serves its page', ['inspector.mjs']],
+    ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
+    ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],
+  ])('%s', async (_title, args) => {
+    await runNode(...args);
+  });
+
+  // Jest can require ESM only with the flag, and only since Node 24.9.
+  if (!esmOnly || node >= 24) {
+    test('Jest runs a CommonJS spec', async () => {
+      await runNode(...(esmOnly ? [VM_MODULES] : []), ...JEST, 'jest.spec.cjs');
+    });
+  }
+
+  // As before Node 20.19 and 22.12, where require() loads the CommonJS build and cannot load Nest 12.
+  const requiring = esmOnly ? [] : ['application.cjs', 'require-all.cjs', 'two-builds.mjs'];
+  test.each(['application.mjs', ...requiring])('%s runs without require(esm)', async (file) => {
+    await runNode('--no-experimental-require-module', file, EXPORTS);
+  });
+};
+
+/** These test the builds rather than their use of Nest. */
+export const builds: Group = (runNode) => {
+  test.each([
+    ['both builds keep the names and the metadata of classes', ['class-names.mjs', EXPORTS]],
+    ['each build recognises the errors of the other', ['two-builds.mjs', '--by-path']],
+    ['the command line runs', ['command-line.mjs']],
+    ['node:test runs an ESM spec', ['node-test.spec.mjs']],
+    ['node:test runs a CommonJS spec', ['node-test.spec.cjs']],
+  ])('%s', async (_title, args) => {
+    await runNode(...args);
+  });
+};
+
+/** The runners and module formats that `nest new` sets up. */
+const RUNNERS = {
+  11: { runner: 'jest', module: ts.ModuleKind.CommonJS, args: ['jest/bin/jest.js', '--config={}', '--no-cache'] },
+  12: { runner: 'vi', module: ts.ModuleKind.ESNext, args: ['vitest/vitest.mjs', 'run'] },
+};
+
+export function testTransactionsGuide(sandbox: Sandbox, nest: keyof typeof RUNNERS): void {
+  const { runner, module, args } = RUNNERS[nest];
+
+  test(`the unit test in transactions.md passes with ${runner}, and fails without the lock`, async () => {
+    const folder = sandbox.path(`nest-${nest}/accounts`);
+    const block = (text: string) =>
+      examples('ts').find(({ file, code }) => file === 'docs/guides/transactions.md' && code.includes(text))!.code;
+    const options = { module, target: ts.ScriptTarget.ES2022, experimentalDecorators: true };
+    const write = (file: string, code: string) => writeFileSync(`${folder}/${file}`, ts.transpile(code, options));
+    const runSpec = () => run(process.execPath, [sandbox.path('node_modules', args[0]!), ...args.slice(1)], folder);
+    mkdirSync(folder);
+    writeFileSync(`${folder}/vitest.config.mjs`, 'export default { test: { globals: true } };');
+    write('account.spec.js', block('vi.mock(').replaceAll('vi.', `${runner}.`));
+
+    const service = block('manager: EntityManager');
+    write('account.service.js', service);
+    await runSpec();
+    write('account.service.js', service.replace(/await lockInTransaction.*/, ''));
+    await expect(runSpec()).rejects.toThrow('2 failed');
+  });
+}
