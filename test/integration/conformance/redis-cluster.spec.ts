@@ -2,7 +2,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterBackend } from '../../support/stores/redis/redis-cluster-backend.js';
-import { clusterConformance } from '../../support/stores/redis/redis-cluster-conformance.js';
+import { clusterConformance } from '../../support/stores/redis/redis-topology-conformance.js';
 
 const backend = await RedisClusterBackend.start();
 afterAll(() => backend.stop());
