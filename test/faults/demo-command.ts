@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
+import type { RunResult } from '../../tools/demo/src/harness/demo-contract.js';
 
 /** The timeout of a test that runs the demo, in ms. */
 export const TIMEOUT_MS = 240_000;
@@ -42,16 +43,7 @@ export const EXPECTED = {
   },
 };
 
-interface Run {
-  readonly scenario: string;
-  readonly protection: string;
-  readonly figures: Readonly<Record<string, number>>;
-  readonly faults: number;
-  readonly problems: readonly string[];
-  readonly ok: boolean;
-}
-
-export async function runs(...args: readonly string[]): Promise<readonly Run[]> {
+export async function runs(...args: readonly string[]): Promise<readonly RunResult[]> {
   try {
     return parseRuns((await demo('--json', ...args)).stdout);
   } catch (error) {
@@ -65,7 +57,7 @@ export async function runs(...args: readonly string[]): Promise<readonly Run[]> 
   }
 }
 
-const parseRuns = (json: string): readonly Run[] => (JSON.parse(json) as { runs: Run[] }).runs;
+const parseRuns = (json: string): readonly RunResult[] => (JSON.parse(json) as { runs: RunResult[] }).runs;
 
 export const demo = (...args: readonly string[]) => demoWith({}, args);
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { simulate } from '../support/simulate.js';
+import { expectSeedsToPass, simulate } from '../support/simulate.js';
 
 function histories(...args: string[]): string[] {
   const { stdout } = simulate('--history', ...args);
@@ -16,10 +16,7 @@ describe('the simulation', () => {
     ['detach', 60],
     ['overload', 12],
   ])('finds no violation of the %s workload in its first %i seeds', (workload, seeds) => {
-    expect(simulate('--workload', workload, '--seeds', String(seeds))).toMatchObject({
-      status: 0,
-      stdout: `${seeds} of ${seeds} seeds passed.\n`,
-    });
+    expectSeedsToPass(workload, seeds);
   });
 
   it('does not revive a lease whose renewal is confirmed just as it expires', () => {

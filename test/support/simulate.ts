@@ -1,3 +1,4 @@
+import { expect } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { compiled } from './compiled.js';
 
@@ -11,4 +12,12 @@ export function simulate(...args: string[]) {
     maxBuffer: Infinity,
   });
   return { status, stdout, stderr };
+}
+
+/** Runs the seeds 1 to `count` of a workload, and expects no violation. */
+export function expectSeedsToPass(workload: string, count: number): void {
+  expect(simulate('--workload', workload, '--seeds', String(count))).toMatchObject({
+    status: 0,
+    stdout: `${count} of ${count} seeds passed.\n`,
+  });
 }

@@ -35,7 +35,7 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
 
   const hooks = backend.hooks(table);
 
-  const conformance: StoreConformance = {
+  storeConformance(`mysql${hosted ? ', restricted' : ''}`, {
     groups: hosted ? 'store' : 'all',
     createStore: (timeout) => mysqlStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
@@ -45,8 +45,7 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--table', table) : hooks,
-  };
-  storeConformance(`mysql${hosted ? ', restricted' : ''}`, conformance);
+  });
 }
 
 /** Defines the outage tests of the store over a Unix socket, on a new server. */

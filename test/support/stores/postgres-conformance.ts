@@ -37,7 +37,7 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
 
   const hooks = backend.hooks(table);
 
-  const conformance: StoreConformance = {
+  storeConformance(`postgres${hosted ? ', restricted' : ''}`, {
     groups: hosted ? 'store' : 'all',
     createStore: (timeout) => postgresStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
     clientSettings: hosted
@@ -47,8 +47,7 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
     modes: ['exclusive', 'shared', 'permits'],
     createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app` }),
     hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--table', table) : hooks,
-  };
-  storeConformance(`postgres${hosted ? ', restricted' : ''}`, conformance);
+  });
 }
 
 /** Defines the outage tests of the store over a Unix socket, on a new server. */
