@@ -71,7 +71,7 @@ export default {
     project('unit', ['unit/**/*'], { servers: [] }),
     project('simulation', ['simulation/**/*']),
     project('e2e', ['e2e/**/*']),
-    // This one runs SQLite without better-sqlite3.
+    // The SQLite contract uses a prebuilt driver, so it runs even if better-sqlite3 is not compiled.
     project('contract', ['contract/*'], { servers: SERVERS.filter((name) => name !== 'sqlite') }),
 
     // Level 2: `.ci/run` adds these.

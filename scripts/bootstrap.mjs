@@ -50,8 +50,8 @@ function install({ demo, test }) {
     '--no-dry-run',
     // Omitting devDependencies would remove those that are already installed.
     demo && !existsSync('node_modules/jest') ? '--omit=dev' : '--include=dev',
-    // Adding the sample or the demo would install every workspace, through their link to the root. If the site is
-    // installed, all are, and all must be updated.
+    // Only `test`: the sample and the demo link to the root, so naming either would install every workspace.
+    // vitepress marks an earlier full installation, whose packages must all be updated.
     test && !existsSync('node_modules/vitepress') ? '--include-workspace-root --workspace=test' : '',
   ];
   if (!run(command.join(' '))) fail('npm install failed.');

@@ -1,5 +1,5 @@
-// This package is a prebuilt copy of `node:sqlite`, which Node.js 20 lacks. better-sqlite3 may have to be compiled, so
-// its run of the suite is in test/integration.
+// @photostructure/sqlite is a prebuilt driver with the API of `node:sqlite`, which Node.js 20 lacks. better-sqlite3 may
+// have to be compiled, so its run of the suite is in test/integration.
 import { describe, test } from '@jest/globals';
 import { DatabaseSync } from '@photostructure/sqlite';
 import type { ConformanceRunner } from '../../lib/testing/index.js';

@@ -3,19 +3,19 @@ import { relative } from 'node:path/posix';
 import JestRunner from 'jest-runner';
 
 /**
- * The phases of a run, in order. A spec belongs to the first that matches its path. A lease expires in real time, also
+ * The phases of a run, in order. A spec runs in the first phase whose pattern matches its path. A lease expires even
  * while a compiler has the CPU, so only the specs that mostly wait share a core.
  */
 const PHASES = [
-  // These wait for leases and timeouts in six of seven seconds, so they all run at once.
+  // These spend about 85 % of their time waiting for leases and timeouts, so they can all run at once.
   { specs: /^contract\//, workersPerCore: 5 },
-  // These keep a core busy. Those that also wait for a server need it to themselves.
+  // These are CPU-bound, so each gets a core.
   { specs: /(^|\/)(unit|simulation|e2e|compiler|package)\/|^browser\/site\./, workersPerCore: 1 },
-  // The others wait for servers in about two of three seconds.
+  // The others spend about 70 % of their time waiting for servers.
   { specs: /./, workersPerCore: 2 },
 ];
 
-/** Runs the specs in phases. Each has its own number of workers, of which `maxWorkers` is the limit. */
+/** Runs the specs in phases. Each phase has its own number of workers, up to `maxWorkers`. */
 export default class PhasedRunner {
   supportsEventEmitters = true;
   #listeners = new Set();

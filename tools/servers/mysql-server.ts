@@ -58,7 +58,7 @@ const mysql = (program: string): Product => ({
   },
 });
 
-// MariaDB is the default. The Jest project `mysql8` sets this global.
+// MariaDB is the default. The Jest project `mysql8` and mysql8.spec.ts set this global.
 const { PREFER_MYSQL } = globalThis as { PREFER_MYSQL?: boolean };
 const mysqld = PREFER_MYSQL || !hasServer('mariadb') ? findMysqld() : undefined;
 /** What the tests run on. */

@@ -1,4 +1,4 @@
-// The contract on MySQL itself. The other specs use MariaDB, until the Jest project `mysql8` repeats them.
+// The contract on MySQL 8.4. The other specs of this level use MariaDB.
 Object.assign(globalThis, { PREFER_MYSQL: true });
 
 // Imported afterwards, because the server's module reads that setting when it loads.

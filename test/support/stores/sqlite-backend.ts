@@ -11,7 +11,7 @@ export class SqliteBackend {
   readonly #folder = mkdtempSync(join(this.#root, 'data-'));
   readonly filename = join(this.#folder, 'locks.db');
 
-  /** @param driver that of the stores in this process. Two copies of SQLite in one process miss each other's locks */
+  /** @param driver the driver of the stores under test: two copies of SQLite in a process ignore each other's locks */
   constructor(private readonly driver: SqliteDriver = Database) {}
 
   /** Keeps every other connection from writing until the function that it returns is called. */
