@@ -151,6 +151,15 @@ export class TcpProxy {
     }
   }
 
+  /** Like {@link cut}, but only the clients see their connections close. The server hears nothing. */
+  cutClients(): void {
+    this.#refuses = true;
+    for (const connection of this.#connections) {
+      connection.isHalfOpen = true;
+      connection.client.destroy();
+    }
+  }
+
   /** Closes every connection, and refuses new ones until {@link heal}. */
   cut({ refuse = true }: { readonly refuse?: boolean } = {}): void {
     this.#refuses = refuse;

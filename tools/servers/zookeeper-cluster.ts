@@ -5,7 +5,7 @@ import { ZookeeperServer } from './zookeeper-server.js';
 
 export interface ZookeeperClusterOptions {
   readonly config?: readonly string[];
-  /** The last member reaches the others by way of proxies, so that it can be cut off from its leader. */
+  /** Puts a proxy on each link from a follower to its leader. Elections do not use these links. */
   readonly proxied?: boolean;
 }
 
@@ -15,14 +15,20 @@ interface Ports {
   readonly election: number;
 }
 
+/** The proxy through which the member at index `from` follows the one at index `to`. */
+interface Link {
+  readonly from: number;
+  readonly to: number;
+  readonly proxy: TcpProxy;
+}
+
 const SIZE = 3;
 
 /** Three ZooKeeper servers of one's own. */
 export class ZookeeperCluster {
   private constructor(
     readonly members: readonly ZookeeperServer[],
-    /** From the last member to each of the others. */
-    readonly proxies: readonly TcpProxy[],
+    private readonly links: readonly Link[],
   ) {}
 
   static async start({ config = [], proxied = false }: ZookeeperClusterOptions = {}): Promise<ZookeeperCluster> {
@@ -30,17 +36,17 @@ export class ZookeeperCluster {
     for (let id = 1; id <= SIZE; id += 1) {
       ports.push({ client: await freePort(), quorum: await freePort(), election: await freePort() });
     }
-    const proxies = await Promise.all(proxied ? ports.slice(0, -1).map(({ quorum }) => TcpProxy.start(quorum)) : []);
+    const links = proxied ? await linksBetween(ports) : [];
     const members = await Promise.all(
       ports.map(({ client }, index) => {
         const seen = ports.map((port, other) => {
-          const proxy = index === SIZE - 1 ? proxies[other] : undefined;
+          const proxy = links.find(({ from, to }) => from === index && to === other)?.proxy;
           return `server.${other + 1}=127.0.0.1:${proxy?.port ?? port.quorum}:${port.election}`;
         });
         return ZookeeperServer.prepare({ config, member: { id: index + 1, port: client, servers: seen } });
       }),
     );
-    const cluster = new ZookeeperCluster(members, proxies);
+    const cluster = new ZookeeperCluster(members, links);
     try {
       for (const member of members) member.launch();
       await cluster.ready();
@@ -53,6 +59,12 @@ export class ZookeeperCluster {
 
   get url(): string {
     return this.members.map(({ url }) => url).join(',');
+  }
+
+  /** Returns the proxies on the links between `member` and the others. */
+  proxiesOf(member: ZookeeperServer): TcpProxy[] {
+    const index = this.members.indexOf(member);
+    return this.links.filter(({ from, to }) => from === index || to === index).map(({ proxy }) => proxy);
   }
 
   /** Waits until all of `members` serve clients. */
@@ -77,8 +89,16 @@ export class ZookeeperCluster {
 
   async stop(): Promise<void> {
     await Promise.all(this.members.map((member) => member.stop()));
-    await Promise.all(this.proxies.map((proxy) => proxy.stop()));
+    await Promise.all(this.links.map(({ proxy }) => proxy.stop()));
   }
+}
+
+async function linksBetween(ports: readonly Ports[]): Promise<Link[]> {
+  const links: Link[] = [];
+  for (const from of ports.keys())
+    for (const [to, { quorum }] of ports.entries())
+      if (from !== to) links.push({ from, to, proxy: await TcpProxy.start(quorum) });
+  return links;
 }
 
 async function modeOf(member: ZookeeperServer): Promise<string | undefined> {

@@ -163,6 +163,9 @@ export class ZookeeperSession extends LiveSession {
  * know about it. Followers report their sessions twice per tick, on the same connection that carries writes. When a
  * write sent half a tick later is confirmed, the report has been sent; after one more write, it has been received. Each
  * round is thus two writes, and proves that the session was alive when the previous round began.
+ *
+ * A handshake restarts the session timeout on the leader at once, but involves no quorum: a deposed leader accepts
+ * handshakes until `syncLimit` has passed. It therefore counts only when a write on the same connection is confirmed.
  */
 class SessionKeeper implements ConnectionListener {
   /** The current session, or the last one if it has ended. */
@@ -196,11 +199,9 @@ class SessionKeeper implements ConnectionListener {
   }
 
   connected(since: number): void {
-    // The server validates the session with the leader during the handshake, which restarts the session timeout.
-    this.#unproven = since;
+    this.#unproven = -Infinity;
     this.#connections += 1;
-    if (since > -Infinity) this.#extend(since);
-    this.#schedule(since > -Infinity ? this.#delayAfter(since) : 0, () => void this.#round());
+    void this.#round(since);
   }
 
   ended(cause: LockError): void {
@@ -222,7 +223,8 @@ class SessionKeeper implements ConnectionListener {
     return this.current?.alive ? Math.max(reported, due) : reported;
   }
 
-  async #round(): Promise<void> {
+  /** @param handshake in the first round on a connection, the time at which its handshake began */
+  async #round(handshake = -Infinity): Promise<void> {
     const { connection } = this;
     const number = this.#connections;
     const here = (): boolean => connection.connected && this.#connections === number;
@@ -232,12 +234,13 @@ class SessionKeeper implements ConnectionListener {
       await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       // After a reconnect the round proves nothing, because the previous server's report may not have arrived.
       if (!here()) return;
+      this.#extend(handshake);
       this.#unproven = start;
       // Scheduled before the second write, because a turn of the event loop can take seconds in a busy process.
       this.#schedule(this.#delayAfter(start), () => void this.#round());
       await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       if (!here()) return;
-      if (previous > -Infinity) this.#extend(previous);
+      this.#extend(previous);
       if (this.current?.alive) this.listener.sessionAlive();
     } catch (error) {
       if (codeOf(error) === ZK.sessionExpired) connection.expire();
@@ -283,6 +286,7 @@ class SessionKeeper implements ConnectionListener {
     this.#next = systemClock.after(delay, then);
   }
 
+  /** @param start a time at which the session was alive; `-Infinity` if none is known */
   #extend(start: number): void {
     const validUntil = leaseDeadline(start, this.connection.sessionTimeout);
     if (validUntil <= performance.now()) return;
