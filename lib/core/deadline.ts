@@ -51,9 +51,11 @@ export class Deadline {
   }
 }
 
-interface Bound<T> {
+export interface Bound<T> {
   /** The timeout, in ms. */
   readonly timeout: number;
+  /** Called whenever the timeout ends. Returns how much longer to wait, in ms, if that is positive. */
+  readonly extension?: () => number;
   /** Creates the timeout error. It receives the pending call, which may still be executed. */
   readonly late: (call: Promise<T>) => unknown;
   /** Converts the call's error. Default: the error itself. */
@@ -61,14 +63,17 @@ interface Bound<T> {
 }
 
 /** Runs `call` with a timeout. A late result is dropped. */
-export function bounded<T>(call: () => Promise<T>, { timeout, late, failure }: Bound<T>): Promise<T> {
+export function bounded<T>(call: () => Promise<T>, { timeout, extension, late, failure }: Bound<T>): Promise<T> {
   const sent = attempt(call);
   return new Promise((resolve, reject) => {
     let isLate = false;
-    const deadline = new Deadline(timeout, () => {
-      isLate = true;
-      reject(late(sent));
-    });
+    const onTimeout = (): void => {
+      const more = extension?.() ?? 0;
+      isLate = more <= 0;
+      if (isLate) reject(late(sent));
+      else deadline = new Deadline(more, onTimeout);
+    };
+    let deadline = new Deadline(timeout, onTimeout);
     sent.then(
       (reply) => {
         deadline.cancel();

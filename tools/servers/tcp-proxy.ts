@@ -32,6 +32,8 @@ interface Connection {
 export class TcpProxy {
   /** The delay that the proxy adds to a request and its reply together, in ms. */
   roundTrip = 0;
+  /** The rate at which the requests of all connections together are passed on. */
+  bytesPerSecond = Infinity;
 
   readonly #server: Server;
   readonly #connections = new Set<Connection>();
@@ -39,6 +41,8 @@ export class TcpProxy {
   #dropsReplies = false;
   #refuses = false;
   #accepted = 0;
+  /** The time at which the requests so far will have been passed on. */
+  #busyUntil = 0;
   #replyFilter: ((reply: Buffer) => boolean) | undefined;
   #requestFilter: ((request: Buffer) => boolean) | undefined;
   #held: (() => void)[] = [];
@@ -201,16 +205,23 @@ export class TcpProxy {
     client.on('close', () => this.#connections.delete(connection));
   }
 
+  /** Returns the time until a request of that size has been passed on, in ms. */
+  #transmit(bytes: number): number {
+    const now = performance.now();
+    this.#busyUntil = Math.max(this.#busyUntil, now) + (1_000 * bytes) / this.bytesPerSecond;
+    return this.#busyUntil - now;
+  }
+
   #forward(connection: Connection, from: Socket, to: Socket, passes: (data: Buffer) => boolean): void {
     const pipe = new Pipe();
-    const send = (deliver: () => void): void =>
-      pipe.send(this.roundTrip / 2, () => {
+    const send = (deliver: () => void, bytes = 0): void =>
+      pipe.send(this.roundTrip / 2 + (from === connection.client ? this.#transmit(bytes) : 0), () => {
         if (!connection.isHalfOpen && !to.destroyed) deliver();
       });
     from.setNoDelay(true);
     from.on('data', (data: Buffer) => {
       if (!passes(data)) return;
-      const write = (): void => send(() => to.write(data));
+      const write = (): void => send(() => to.write(data), data.length);
       if (this.#isBlackHole) this.#held.push(write);
       else write();
     });

@@ -113,6 +113,63 @@ describe('a request', () => {
   });
 });
 
+describe('a backlog', () => {
+  const TIMEOUT = 1_000;
+
+  /** Sends one request for each delay of a reply, and resolves to how and when each has ended. */
+  function send(connection: RedisConnection, delays: readonly number[]) {
+    const start = performance.now();
+    return Promise.all(
+      delays.map(async (delay) => {
+        (connection.driver as FakeDriver).respond = () => later(delay, () => 'done');
+        const end = await connection.run(echoScript, [], []).then(
+          () => 'replied',
+          () => 'failed',
+        );
+        return `${end} after ${Math.round((performance.now() - start) / 100) * 100} ms`;
+      }),
+    );
+  }
+  const ofRecords = (driver: FakeDriver) => new RedisConnection(driver, TIMEOUT, lockBatch, undefined, true);
+
+  it('of records is awaited while replies arrive, and times out from the last of them', async () => {
+    const driver = new FakeDriver();
+    expect(await send(ofRecords(driver), [900, 1_800, 2_700, 9_000])).toEqual([
+      'replied after 900 ms',
+      'replied after 1800 ms',
+      'replied after 2700 ms',
+      'failed after 3700 ms',
+    ]);
+    expect(driver.sent.at(-1)).toBe('PING');
+  });
+
+  it('of records does not delay the timeout on a silent connection', async () => {
+    const connection = ofRecords(new FakeDriver());
+    await send(connection, [500]);
+    expect(await send(connection, [9_000, 9_000])).toEqual(['failed after 1000 ms', 'failed after 1000 ms']);
+  });
+
+  it('of records on a new connection neither keeps a lost request pending nor is suspended for it', async () => {
+    const driver = new FakeDriver();
+    const connection = ofRecords(driver);
+    const lost = send(connection, [9_000]);
+    driver.listeners.forEach((listener) => listener.ready());
+    await send(connection, [900, 1_800]);
+    expect(await lost).toEqual(['failed after 1000 ms']);
+    expect(driver.sent).not.toContain('PING');
+  });
+
+  it.each([
+    ['locks', (driver: FakeDriver) => new RedisConnection(driver, TIMEOUT, lockBatch)],
+    ['an unordered client', (driver: FakeDriver) => ofRecords(Object.assign(driver, { ordered: false }))],
+  ])('of %s times out from each request', async (_, connect) => {
+    expect(await send(connect(new FakeDriver()), [900, 1_800])).toEqual([
+      'replied after 900 ms',
+      'failed after 1000 ms',
+    ]);
+  });
+});
+
 describe('a connection that is down', () => {
   it('receives no commands, and has one set of listeners for all waiting callers', async () => {
     const driver = new FakeDriver();

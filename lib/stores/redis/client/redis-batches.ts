@@ -5,6 +5,11 @@ import { script, type RedisScript } from './redis-script.js';
  * runs them.
  */
 const MAX_BATCH_SIZE = 32;
+/**
+ * A batch is sent once its arguments have this many characters. No call gets a reply until all of the batch has
+ * arrived, so many large records in one would time out on a slow link.
+ */
+const MAX_BATCH_LENGTH = 100_000;
 
 /** Captured at load time, so that fake timers in a user's tests do not hold back batched calls. */
 const atEndOfTurn = setImmediate;
@@ -72,6 +77,7 @@ export class ScriptBatches {
   #calls: BatchedCall[] = [];
   #keys: string[] = [];
   #args: string[] = [];
+  #length = 0;
   #isCollecting = false;
   readonly #endTurn = (): void => {
     this.#isCollecting = false;
@@ -91,8 +97,9 @@ export class ScriptBatches {
     this.#isCollecting = true;
     this.#keys.push(...keys);
     this.#args.push(`${member}${keys.length}${args.length}`, ...args);
+    for (const { length } of args) this.#length += length;
     return new Promise((resolve, reject) => {
-      if (this.#calls.push({ resolve, reject }) === MAX_BATCH_SIZE) this.flush();
+      if (this.#calls.push({ resolve, reject }) === MAX_BATCH_SIZE || this.#length >= MAX_BATCH_LENGTH) this.flush();
     });
   }
 
@@ -101,7 +108,7 @@ export class ScriptBatches {
     const calls = this.#calls;
     if (calls.length === 0) return;
     const replies = this.send(this.#keys, this.#args);
-    [this.#calls, this.#keys, this.#args] = [[], [], []];
+    [this.#calls, this.#keys, this.#args, this.#length] = [[], [], [], 0];
     replies.then(
       (each) => settle(calls, each),
       (error: unknown) => {

@@ -1,5 +1,5 @@
 import { systemClock } from '../../../core/contract/index.js';
-import { bounded, within } from '../../../core/deadline.js';
+import { bounded, within, type Bound } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
@@ -41,6 +41,7 @@ export class RedisConnection {
   /** The scripts that the server lacks. Their next request carries the source. */
   readonly #uncached = new Set<RedisScript>();
   #inFlight = 0;
+  #lastReplyAt = -Infinity;
   #closed: Error | undefined;
 
   constructor(
@@ -50,6 +51,8 @@ export class RedisConnection {
     batch: BatchScript,
     /** The keys that the store needs, for the error of an ACL that denies one. See {@link keyPatternOf}. */
     private readonly keyPattern?: string,
+    /** Whether a request waits for the replies to earlier ones. See {@link #awaitReply}. */
+    private readonly awaitsBacklog = false,
   ) {
     this.readiness = new Readiness(driver);
     this.#uncached.add(batch);
@@ -110,7 +113,7 @@ export class RedisConnection {
 
   /** Applies a timeout to commands that are sent directly to the node that serves `key`. */
   request<T>(send: () => Promise<T>, key?: string, timeout = this.timeout): Promise<T> {
-    return bounded(send, {
+    return this.#awaitReply(send, {
       timeout,
       late: () => this.#late(key, timeout),
       failure: (error) => this.#failure(error),
@@ -204,7 +207,24 @@ export class RedisConnection {
     };
     const send = (): Promise<unknown> =>
       this.#uncached.delete(script) ? target.eval(script.source, keys, args) : target.evalsha(script.sha, keys, args);
-    return bounded(send, { timeout, late, failure });
+    return this.#awaitReply(send, { timeout, late, failure });
+  }
+
+  /**
+   * Sends a request with a timeout. With `awaitsBacklog`, that counts from the latest reply to any request: on an
+   * ordered connection, each reply brings this one closer, and a new connection would have to send everything again.
+   */
+  #awaitReply<T>(send: () => Promise<T>, bound: Bound<T>): Promise<T> {
+    if (!this.awaitsBacklog || !this.driver.ordered) return bounded(send, bound);
+    const { connections } = this.readiness;
+    // ioredis never settles the requests of a lost connection. They and its successor say nothing about each other.
+    const isLost = (): boolean => this.readiness.connections !== connections;
+    return bounded(() => send().finally(() => (this.#lastReplyAt = systemClock.now())), {
+      ...bound,
+      extension: () => (isLost() ? 0 : this.#lastReplyAt + bound.timeout - systemClock.now()),
+      late: (call) =>
+        isLost() ? new LockStoreError(`redis at ${this.address}: the connection was lost`) : bound.late(call),
+    });
   }
 
   /**

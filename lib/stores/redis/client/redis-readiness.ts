@@ -35,6 +35,8 @@ interface ReadinessWait {
  * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
  */
 export class Readiness {
+  /** The number of times that the client has connected, used to detect a reconnect. */
+  connections = 0;
   readonly #waiters = new Set<PendingWait>();
   /** By silent node, the PING whose reply is awaited. */
   readonly #silent = new Map<string, Promise<unknown>>();
@@ -46,6 +48,7 @@ export class Readiness {
   constructor(private readonly driver: RedisDriver) {
     this.#unlisten = driver.listen({
       ready: () => {
+        this.connections += 1;
         this.#lastError = undefined;
         this.#silent.clear();
         this.#wake();

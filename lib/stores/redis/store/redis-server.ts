@@ -64,7 +64,9 @@ export class RedisServer {
     const { source, connectTimeout } = settings;
     const driver = await driverFor(source, settings);
     const keyPattern = keyPatternOf(driver, profile.keyStart);
-    const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch, keyPattern);
+    // Only records are large enough to fill a link.
+    const awaitsBacklog = profile.keeps === 'records';
+    const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch, keyPattern, awaitsBacklog);
     let server: RedisServer | undefined;
     try {
       const opened = connection.readiness.wait({ timeout: connectTimeout, onRetry }).then(() => {
