@@ -193,6 +193,14 @@ export class IdempotencyRuntime {
       turn.end();
     });
     this.leases.add(lease);
+    const why = (): string =>
+      lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
+    const warnIfLost = (): void => {
+      if (!lease.lost) return;
+      this.logger.warn(
+        `${subject}: the lease expired or was deleted, so another call with the same key may have run too.${why()}`,
+      );
+    };
     return {
       kind: 'acquired',
       execute: () => execute(lockTtl),
@@ -208,19 +216,17 @@ export class IdempotencyRuntime {
       record: async (content) => {
         const substitute = this.codec.encode(REFUSED, recordKey);
         const recorded = await lease.complete({ content, substitute, retain });
-        const why = lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
-        if (lease.lost)
-          this.logger.warn(`${subject}: the lease expired, so another call with the same key may have run too.${why}`);
+        warnIfLost();
         if (recorded === undefined)
-          this.logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${why}`);
+          this.logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${why()}`);
         if (recorded === substitute)
           this.logger.warn(
             `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
-              `Lower maxSize, or raise the store's limit.${why}`,
+              `Lower maxSize, or raise the store's limit.${why()}`,
           );
         return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, subject);
       },
-      release: () => lease.release(),
+      release: () => lease.release().then(warnIfLost),
     };
   }
 

@@ -26,7 +26,9 @@ interface Completion {
 export class RecordLease implements Activity {
   #renewal: Timer | undefined;
   #ended = false;
-  /** Whether the lease is known to have expired, so that another call may have run too. */
+  /** The contents whose write got no reply, and may have succeeded. */
+  readonly #unconfirmed = new Set<unknown>();
+  /** Whether the lease is known to have expired or been deleted, so that another call may have run too. */
   lost = false;
   /** The error of the last request that has failed. */
   failure: unknown;
@@ -58,7 +60,7 @@ export class RecordLease implements Activity {
   async complete(completion: Completion): Promise<string | undefined> {
     const { lockTtl, wait } = this.call;
     const write = (content: string) =>
-      this.#tryComplete(content, completion).catch((error: unknown) => this.#onFailure('completion', error));
+      this.#tryComplete(content, completion.retain).catch((error: unknown) => this.#onFailure('completion', error));
     const start = this.clock.now();
     // The writes that have failed although the store was available, and the latest run of quick ones among them.
     let [failures, refusals] = [0, 0];
@@ -84,10 +86,12 @@ export class RecordLease implements Activity {
 
   /** Frees the key for the next call. If the store is unavailable, that is retried in the background. */
   async release(): Promise<void> {
-    await this.records.release(this.key, this.call.owner).catch((error: unknown) => {
+    try {
+      this.lost = !(await this.records.release(this.key, this.call.owner));
+    } catch (error) {
       this.#onFailure('release', error);
       this.call.abandon();
-    });
+    }
     this.end();
   }
 
@@ -98,16 +102,20 @@ export class RecordLease implements Activity {
     this.onEnd();
   }
 
-  async #tryComplete(content: string, completion: Completion): Promise<string | typeof TAKEN_OVER | undefined> {
+  async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
     const { records, key } = this;
     const { owner, fingerprint, lockTtl } = this.call;
-    const { retain } = completion;
-    if (await records.complete(key, owner, content, retain)) return content;
-    // Either an earlier attempt succeeded and its reply was lost, or the lease has expired.
+    const write = (): Promise<boolean> =>
+      records.complete(key, owner, content, retain).catch((error: unknown) => {
+        this.#unconfirmed.add(content);
+        throw error;
+      });
+    if (await write()) return content;
+    // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,
+    // because another run can have the same result.
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
-    const isOwn = (response: unknown): boolean => response === completion.content || response === completion.substitute;
-    this.lost ||= found.state !== 'completed' || !isOwn(found.response);
-    if (found.state === 'acquired') return (await records.complete(key, owner, content, retain)) ? content : undefined;
+    this.lost ||= found.state !== 'completed' || !this.#unconfirmed.has(found.response);
+    if (found.state === 'acquired') return (await write()) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
     return found.fingerprint === fingerprint ? (found.response as string) : undefined;
   }

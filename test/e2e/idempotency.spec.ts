@@ -32,6 +32,8 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
+const LOST_WARNING = expect.stringContaining('may have run too');
+
 const closing: (() => Promise<void>)[] = [];
 afterEach(async () => {
   for (const close of closing.splice(0)) await close();
@@ -277,7 +279,7 @@ describe('IdempotencyService', () => {
 
       expect(await (await service({ records })).run('k', () => LARGE)).toBe(LARGE);
 
-      expect(warn).not.toHaveBeenCalledWith(expect.stringContaining('the lease expired'));
+      expect(warn).not.toHaveBeenCalledWith(LOST_WARNING);
     });
   });
 
@@ -371,10 +373,42 @@ describe('IdempotencyService', () => {
     jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
     const idempotency = await service({ records, lockTtl: 100 });
     await idempotency.run('k', { fingerprint: 5 }, () => elapse(300, 'first'));
-    expect(warn).toHaveBeenCalledWith(expect.stringContaining('the lease expired'));
+    expect(warn).toHaveBeenCalledWith(LOST_WARNING);
     await elapse(60_000);
     await expect(idempotency.run('k', () => 'again')).rejects.toBeInstanceOf(IdempotencyMismatchError);
     expect(await idempotency.run('k', { fingerprint: 5 }, () => 'again')).toBe('first');
+  });
+
+  it.each([
+    ['returns nothing, like the other', () => undefined],
+    ['returns another value', () => 'first'],
+    ['fails', () => Promise.reject(new Error('declined'))],
+  ])('warns of a second run if the call whose record was deleted %s', async (_, end) => {
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    const records = memoryRecords();
+    const acquire = jest.spyOn(records, 'acquire');
+    const [one, other] = [await service({ records }), await service({ records })];
+    const first = one.run('k', () => elapse(2_000).then<unknown>(end));
+    await elapse(1_000);
+    await records.release('k', acquire.mock.calls[0]![1]);
+
+    await Promise.allSettled([first, other.run('k', () => undefined)]);
+
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/expired or was deleted.*may have run too/)]]);
+  });
+
+  it('does not warn of a second run if only the reply to its own write was lost', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn');
+    const records = memoryRecords();
+    const write = records.complete.bind(records);
+    jest.spyOn(records, 'complete').mockImplementationOnce(async (...args) => {
+      await write(...args);
+      throw new Error('connection lost');
+    });
+
+    await (await service({ records })).run('k', () => undefined);
+
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('did not confirm the completion')]]);
   });
 
   it('refuses to replay cookies', async () => {
