@@ -6,6 +6,7 @@ import { isSseHandler, transportsOf } from './nest-internals.js';
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
 const LOCKS = Symbol.for('nestjs-distributed-lock:locks');
+const OVERRIDDEN_LOCKS = Symbol.for('nestjs-distributed-lock:overridden-locks');
 const RECORD_LEASE = Symbol.for('nestjs-distributed-lock:record-lease');
 
 export interface LockMetadata {
@@ -44,6 +45,21 @@ export function restoreLockMetadata(prototype: object, name: string, method: obj
   }
 }
 
+/** Makes the locks of the methods that a handler overrides count as its own, if it calls `super`. */
+export function adoptOverriddenLocks(prototype: object, name: string, method: object): void {
+  const locks = locksAlong(Reflect.getPrototypeOf(prototype), name);
+  if (locks.length === 0) return;
+  for (const each of [method, ...generatedHandlers(prototype, name)])
+    Reflect.defineMetadata(OVERRIDDEN_LOCKS, locks, each);
+}
+
+/** Returns the locks of all methods with that name in a prototype chain. */
+function locksAlong(prototype: object | null, name: string): LockMetadata[] {
+  if (prototype === null) return [];
+  const own = (Reflect.getOwnMetadata(LOCKS, prototype, name) ?? []) as LockMetadata[];
+  return [...locksAlong(Reflect.getPrototypeOf(prototype), name), ...own];
+}
+
 /**
  * Returns the handlers that a decorator has generated from a method, as ts-rest and oRPC do for each route of a router.
  * Such a handler needs the parameter types of the method, and receives the very array that the compiler has emitted.
@@ -72,19 +88,25 @@ export function locksOf(method: object): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, method) as readonly LockMetadata[] | undefined) ?? [];
 }
 
+/** Returns the locks of a handler, including those from {@link adoptOverriddenLocks}. */
+function handlerLocksOf(handler: object): readonly LockMetadata[] {
+  const overridden = Reflect.getOwnMetadata(OVERRIDDEN_LOCKS, handler) as readonly LockMetadata[] | undefined;
+  return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
+}
+
 /** Whether a method has `@Idempotent()`. */
 export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);
 }
 
-/** Returns the ids of the locks of a method, including the lease of its idempotency record. */
+/** Returns the ids of the locks of a handler, including the adopted ones and the lease of its idempotency record. */
 export function lockIdsOf(method: object): symbol[] {
-  const ids = locksOf(method).map(({ id }) => id);
+  const ids = handlerLocksOf(method).map(({ id }) => id);
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, method) as symbol | undefined;
   return lease === undefined ? ids : [...ids, lease];
 }
 
 /** Whether the stream of a handler is declared to end only with its client, by `@Sse()` or by the option `endless`. */
 export function isEndless(handler: object): boolean {
-  return isSseHandler(handler) || locksOf(handler).some(({ endless }) => endless);
+  return isSseHandler(handler) || handlerLocksOf(handler).some(({ endless }) => endless);
 }

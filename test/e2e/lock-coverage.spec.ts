@@ -1,5 +1,5 @@
 // The lock of a handler lasts as long as its work, whatever surrounds the handler and whoever stops waiting for it.
-import { describe, expect, it, jest } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Controller,
   Get,
@@ -10,8 +10,10 @@ import {
   type ExecutionContext,
   type NestInterceptor,
   type Provider,
+  type Type,
 } from '@nestjs/common';
 import { APP_INTERCEPTOR, ExternalContextCreator } from '@nestjs/core';
+import { MessagePattern } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
 import fc from 'fast-check';
 import { AsyncResource } from 'node:async_hooks';
@@ -31,11 +33,12 @@ import {
 } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
+import { useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { keysOf, lockModule } from '../support/nest/application.js';
+import { Gauge, keysOf, lockModule, stack } from '../support/nest/application.js';
 import { listen, platforms, watchDisconnects } from '../support/nest/platforms.js';
 
 describe('a handler among interceptors', () => {
@@ -365,6 +368,166 @@ describe('a handler among interceptors', () => {
       expect(await handler(...args)).toBe('consumed');
     }
     await app.close();
+  });
+});
+
+describe('a handler that overrides a locked one', () => {
+  useVirtualTime();
+  const cleanUps = useCleanUps();
+
+  let balance = 0;
+  beforeEach(() => void (balance = 0));
+
+  /** Commits the balance that the handler returns. */
+  const transaction: NestInterceptor<number> = {
+    intercept: (_context, next) => next.handle().pipe(concatMap(async (result) => (balance = await elapse(7, result)))),
+  };
+
+  /** Returns a new class each time, because the start-up changes its metadata. */
+  function lockedBase() {
+    class Base {
+      @MessagePattern('deposit')
+      @DistributedLock('account')
+      async deposit(): Promise<number> {
+        return elapse(5, balance + 1);
+      }
+    }
+    return Base;
+  }
+
+  async function start(type: Type<{ deposit(): unknown }>, providers: Provider[] = []) {
+    const imports = [lockModule({ wait: '1s' })];
+    const app = await Test.createTestingModule({ imports, providers: [type, ...providers] })
+      .setLogger(silent)
+      .compile();
+    cleanUps.push(() => app.close());
+    const instance = (await app.init()).get(type);
+    return app.get(ExternalContextCreator).create(instance, instance.deposit, 'deposit');
+  }
+
+  it.each(['base class', 'subclass', 'override', 'application'])(
+    'holds the lock of super until a transaction interceptor of the %s has committed',
+    async (position) => {
+      const at = (each: string) => UseInterceptors(...(each === position ? [transaction] : []));
+      @at('base class')
+      class Middle extends lockedBase() {}
+      @at('subclass')
+      class Accounts extends Middle {
+        @at('override')
+        override async deposit(): Promise<number> {
+          await elapse(1);
+          return super.deposit();
+        }
+      }
+      const globals = position === 'application' ? [new LockInterceptor(), transaction] : [];
+      const deposit = await start(
+        Accounts,
+        globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),
+      );
+
+      expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([1, 2, 3]);
+    },
+  );
+
+  it('does so if the base class is a message handler without interceptors too', async () => {
+    const Base = lockedBase();
+    class Accounts extends Base {
+      @MessagePattern('deposit again')
+      @UseInterceptors(transaction)
+      override deposit(): Promise<number> {
+        return super.deposit();
+      }
+    }
+    const deposit = await start(Accounts, [Base]);
+
+    expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([1, 2, 3]);
+  });
+
+  it('can call super twice', async () => {
+    @UseInterceptors(transaction)
+    class Accounts extends lockedBase() {
+      override async deposit(): Promise<number> {
+        return (await super.deposit()) + (await super.deposit());
+      }
+    }
+    expect(await (await start(Accounts))()).toBe(2);
+  });
+
+  it('takes no lock if it does not call super', async () => {
+    const gauge = new Gauge();
+    @UseInterceptors(transaction)
+    class Accounts extends lockedBase() {
+      override deposit(): Promise<number> {
+        return gauge.run().then(() => 5);
+      }
+    }
+    const deposit = await start(Accounts);
+
+    expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([5, 5, 5]);
+    expect(gauge.most).toBe(3);
+  });
+
+  it.each<[string, MethodDecorator[]]>([
+    ['no lock', []],
+    ['a lock', [DistributedLock('audit')]],
+  ])('releases the lock when super returns if it has no interceptors, and %s of its own', async (_, decorators) => {
+    class Accounts extends lockedBase() {
+      @Inject(LockService) private readonly locks!: LockService;
+
+      @stack(...decorators)
+      override async deposit(): Promise<number> {
+        const result = await super.deposit();
+        return this.locks.withLock('account', () => result);
+      }
+    }
+    expect(await (await start(Accounts))()).toBe(1);
+  });
+
+  it('can lock the key again after super if it holds that key itself, and the inner locks are reentrant', async () => {
+    class Base {
+      @DistributedLock('account', { reentrant: true })
+      async deposit(): Promise<number> {
+        return elapse(5, balance + 1);
+      }
+    }
+    @UseInterceptors(transaction)
+    class Accounts extends Base {
+      @Inject(LockService) private readonly locks!: LockService;
+
+      @DistributedLock('account')
+      override async deposit(): Promise<number> {
+        const result = await super.deposit();
+        return this.locks.withLock('account', { reentrant: true }, () => result);
+      }
+    }
+    const deposit = await start(Accounts);
+
+    expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([1, 2, 3]);
+  });
+
+  it('releases the lock of an endless stream of super as soon as its subscriber leaves', async () => {
+    class Base {
+      @DistributedLock('feed', { endless: true })
+      feed(): Observable<never> {
+        return NEVER;
+      }
+    }
+    class Feeds extends Base {
+      @UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(25)) })
+      override feed(): Observable<never> {
+        return super.feed();
+      }
+    }
+    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Feeds] })
+      .setLogger(silent)
+      .compile();
+    cleanUps.push(() => app.close());
+    const feeds = app.get(Feeds);
+
+    await expect(app.get(ExternalContextCreator).create(feeds, feeds.feed, 'feed')()).rejects.toThrow('Timeout');
+
+    await elapse(1);
+    expect(await keysOf(app).free('feed')).toBe(true);
   });
 });
 

@@ -65,8 +65,10 @@ export class InterceptorBinder implements StartupParticipant {
   }
 
   private bind(classes: Iterable<DecoratedClass> = decoratedClasses(this.discovery, this.scanner)): void {
+    const isBoundGlobally = this.config.getGlobalInterceptors().some(isBoundByApplication);
     for (const { type, methods } of classes)
-      for (const { name, method } of methods) positionInterceptors(type, name, method, this.abortOnDisconnect);
+      for (const { name, method } of methods)
+        positionInterceptors(type, name, method, this.abortOnDisconnect, isBoundGlobally);
   }
 }
 

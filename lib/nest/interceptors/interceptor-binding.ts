@@ -4,6 +4,7 @@ import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestj
 import type { ApplicationConfig } from '@nestjs/core';
 import type { Observable } from 'rxjs';
 import {
+  adoptOverriddenLocks,
   declaringPrototype,
   generatedHandlers,
   hasRecordLease,
@@ -72,22 +73,27 @@ export function unmetRequirement(prototype: object, name: string, method: object
  * Removes it from the handlers of gateways and microservices that do not need it.
  *
  * @param abortOnDisconnect the module's default for that option
+ * @param isBoundGlobally whether `LockInterceptor` is among the global interceptors of the application
  */
 export function positionInterceptors(
   type: { readonly name: string; readonly prototype: object | null },
   name: string,
   method: object,
   abortOnDisconnect: boolean,
+  isBoundGlobally: boolean,
 ): void {
   const prototype = declaringPrototype(type.prototype, name);
   if (prototype === null) return;
   restoreLockMetadata(prototype, name, method);
+  const hasOtherInterceptors = [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each));
+  // Only an interceptor needs a lock to outlast `super`. It also keeps the override from locking that key again.
+  if (hasOtherInterceptors || isBoundGlobally) adoptOverriddenLocks(prototype, name, method);
   if (lockIdsOf(method).length === 0) return;
   const locks = locksOf(method);
   const [transport, ...otherTransports] = transportsOf(method);
   const isNeeded =
     otherTransports.length > 0 ||
-    [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each)) ||
+    hasOtherInterceptors ||
     Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
     // Only the context shows whether a skipped gRPC call is to send a message or an empty stream.
     isGrpcHandler(method) ||

@@ -2,7 +2,7 @@ import 'reflect-metadata';
 import { isObservable, Observable } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
 import { keepIdentity, type Method } from '../method-decorator.js';
-import { isEndless } from '../lock-metadata.js';
+import { isEndless, lockIdsOf } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
 import { logUndelivered, messageExceptionFor, type MessageHandler } from './handler-errors.js';
 import { LockScope } from './lock-scope.js';
@@ -22,11 +22,12 @@ export function wrapMessageHandler(prototype: object, methodName: string, handle
   if (Reflect.hasOwnMetadata(WRAPPED, method)) return;
   const wrapper: Method = function (...args) {
     const call = (): unknown => method.apply(this, args);
-    // The application may have bound the interceptor globally.
+    // The interceptor may be bound globally, or to a handler that overrides this one.
     const intercepted = CurrentRequest.get()?.context.getHandler();
-    return intercepted && Reflect.getMetadata(WRAPPED, intercepted) === handler ? call() : handle(handler, call);
+    const hasScope = intercepted && lockIdsOf(intercepted).some((id) => lockIdsOf(method).includes(id));
+    return hasScope ? call() : handle(handler, call);
   };
-  Reflect.defineMetadata(WRAPPED, handler, keepIdentity(wrapper, method));
+  Reflect.defineMetadata(WRAPPED, true, keepIdentity(wrapper, method));
   Object.defineProperty(prototype, methodName, { value: wrapper });
 }
 
