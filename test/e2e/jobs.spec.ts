@@ -474,6 +474,7 @@ describe('@WithoutOverlapping', () => {
   it('refuses a method that is declared to return a stream', () => {
     expect(() => {
       class Feed {
+        // @ts-expect-error JavaScript and applyDecorators() have no type check
         @WithoutOverlapping()
         read(): Observable<void> {
           return new Observable();
@@ -486,6 +487,7 @@ describe('@WithoutOverlapping', () => {
   it('refuses an undeclared stream, which would run after the release', async () => {
     @Injectable()
     class Feed {
+      // @ts-expect-error JavaScript and applyDecorators() have no type check
       @WithoutOverlapping()
       read(): unknown {
         return defer(async () => undefined);

@@ -37,14 +37,29 @@ export function OnOneInstance(options: OnOneInstanceOptions | string = {}): Meth
 }
 
 /**
+ * An overload that makes a method without a promise a compile error: its lock would end before the work that it has
+ * started. Unlike a constraint, it leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
+ */
+type RequiresPromise = <M extends (...args: never[]) => unknown>(
+  target: object,
+  method: string | symbol,
+  descriptor: TypedPropertyDescriptor<M>,
+) => [ReturnType<M>] extends [PromiseLike<unknown>]
+  ? undefined
+  : { error: 'a run ends when its promise settles: declare the method async, and await its work' };
+
+/**
  * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits
  * `jobSkipped` and logs a warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
+ * It ends when the method's promise settles, so a method that returns none is a compile error.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
-export function WithoutOverlapping(options: WithoutOverlappingOptions | string = {}): MethodDecorator {
-  return jobDecorator('withoutOverlapping', '@WithoutOverlapping()', options);
+export function WithoutOverlapping(
+  options: WithoutOverlappingOptions | string = {},
+): RequiresPromise & MethodDecorator {
+  return jobDecorator('withoutOverlapping', '@WithoutOverlapping()', options) as RequiresPromise & MethodDecorator;
 }
 
 function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorator {
