@@ -5,6 +5,7 @@ import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
 import { locksOf } from '../nest/lock-metadata.js';
+import { RunOnce } from '../nest/run-once.js';
 import { literalsOf, Templates } from './templates.js';
 
 /** Each election costs a request to the store on every refresh. */
@@ -25,6 +26,7 @@ export class DeclaredLocks implements OnModuleInit {
     @Inject(LockService) private readonly locks: LockService,
   ) {}
 
+  @RunOnce()
   onModuleInit(): void {
     for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
       if (election !== undefined) this.addElection(election);

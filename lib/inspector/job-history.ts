@@ -3,6 +3,7 @@ import type { LockEvents } from '../core/engine/lock-events.js';
 import type { Job } from '../core/jobs/job.js';
 import { LockService } from '../lock.service.js';
 import { JobRegistry } from '../nest/discovery/jobs.module.js';
+import { RunOnce } from '../nest/run-once.js';
 
 /** Bounds the memory of an application that names jobs after its data. */
 const MAX_UNDECLARED_JOBS = 100;
@@ -43,6 +44,7 @@ export class JobHistory implements OnModuleInit {
     @Inject(JobRegistry) private readonly registry: JobRegistry,
   ) {}
 
+  @RunOnce()
   onModuleInit(): void {
     this.locks.on('jobStarted', (event) => this.record(event, this.locks.instance, false));
     this.locks.on('jobSkipped', ({ reason, holder = null, ...event }) => {

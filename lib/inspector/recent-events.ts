@@ -2,6 +2,7 @@ import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEventSubject } from '../core/engine/lock-events.js';
 import { LockService } from '../lock.service.js';
 import { JobRegistry } from '../nest/discovery/jobs.module.js';
+import { RunOnce } from '../nest/run-once.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 
@@ -42,6 +43,7 @@ export class RecentEvents implements OnModuleInit {
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
 
+  @RunOnce()
   onModuleInit(): void {
     this.locks.on('acquired', (event) => {
       const counts = this.countsOf(event);

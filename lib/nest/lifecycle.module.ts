@@ -11,6 +11,7 @@ import { GracePeriod, untilFinished, type ApplicationState, type ShutdownWait } 
 import { systemClock } from '../utils/clock.js';
 import { printable } from '../utils/printable.js';
 import { setModuleDistance } from './nest-internals.js';
+import { RunOnce } from './run-once.js';
 
 const logger = new Logger('LockModule');
 
@@ -112,6 +113,7 @@ abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplic
     setModuleDistance(modules, new.target, distance);
   }
 
+  @RunOnce()
   async onModuleInit(): Promise<void> {
     const isFirst = (this.order.firstAtStartup ??= this.distance) === this.distance;
     try {

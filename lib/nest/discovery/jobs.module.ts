@@ -6,6 +6,7 @@ import { optionError } from '../../core/options/index.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { RunOnce } from '../run-once.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import { decoratedClasses, type DecoratedClass, type Registration } from './decorated-classes.js';
 
@@ -71,6 +72,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     for (const line of new Set(lines)) logger.log(line);
   }
 
+  @RunOnce()
   onApplicationBootstrap(): void {
     this.bootstrappedAt = Date.now();
   }

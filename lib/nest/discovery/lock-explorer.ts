@@ -7,6 +7,7 @@ import { isScheduled } from '../jobs/schedule-internals.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { refuseGeneratedHandlers } from '../method-decorator.js';
 import { refuseGrpcStream } from '../nest-internals.js';
+import { RunOnce } from '../run-once.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 
 const logger = new Logger('LockModule');
@@ -26,6 +27,7 @@ export class LockExplorer implements OnModuleInit {
    * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
    *   with the module's defaults
    */
+  @RunOnce()
   async onModuleInit(): Promise<void> {
     try {
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);

@@ -4,6 +4,7 @@ import { detailOf, LockOptionsError } from '../../core/errors/index.js';
 import { Campaign } from '../../core/runtime/campaign.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { inBackground } from '../../utils/async-context.js';
+import { RunOnce } from '../run-once.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
 
@@ -19,6 +20,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   ) {}
 
   /** @throws LockOptionsError if a provider cannot be a candidate, or the options of an election cannot be met */
+  @RunOnce()
   async onModuleInit(): Promise<void> {
     try {
       this.discover();
@@ -29,6 +31,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
     }
   }
 
+  @RunOnce()
   onApplicationBootstrap(): void {
     for (const candidate of this.candidates.values()) void inBackground(() => candidate.run());
   }
