@@ -5,6 +5,8 @@ import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { clientFamily } from '../../support/stores/redis/redis-clients.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
+import { elapse } from '../../support/time.js';
 
 const COMMAND_TIMEOUT_MS = 2_000;
 const LOCK_TTL_MS = 60_000;
@@ -36,4 +38,37 @@ describe.each(['ioredis6', 'redis6'])('the record store with %s', (library) => {
     expect(written).not.toContain(false);
     expect(proxy.accepted).toBe(accepted);
   });
+});
+
+it.each(['acquire', 'complete'] as const)('a renewal does not wait behind a backlog of %s()', async (method) => {
+  const records = redisRecords({ url: server.url, ...TIMEOUTS });
+  cleanUps.push(() => records.close());
+  await records.open();
+  let replies = 0;
+  const backlog = Array.from({ length: 2_000 }, async () => {
+    await records[method](randomUUID(), 'owner', '', LOCK_TTL_MS);
+    replies += 1;
+  });
+
+  await records.extend(randomUUID(), 'owner', LOCK_TTL_MS);
+
+  expect(replies).toBeLessThan(backlog.length / 2);
+  await Promise.all(backlog);
+});
+
+it("a request that waits for a full socket is not subject to node-redis 6's own timeout of 5 s", async () => {
+  const { client, close } = await clientFamily('redis6').connect({ url: server.url });
+  cleanUps.push(close);
+  const records = redisRecords({ client, commandTimeout: '30s', connectTimeout: '30s' });
+  cleanUps.push(() => records.close());
+  await records.open();
+  await server.pause();
+  cleanUps.push(() => server.resume());
+  const large = 'x'.repeat(10_000_000);
+  const replies = Promise.all(['a', 'b', 'c'].map((key) => records.complete(key, 'owner', large, LOCK_TTL_MS)));
+
+  await Promise.race([replies, elapse(5_500)]);
+  server.resume();
+
+  expect(await replies).toEqual([false, false, false]);
 });

@@ -199,7 +199,8 @@ export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(cli
 function duplicate(client: NodeRedisClient): NodeRedisClient {
   return client.duplicate({
     disableOfflineQueue: false,
-    commandOptions: undefined,
+    // The store has its own timeouts. Version 6 has a default, unless the property is present.
+    commandOptions: { timeout: undefined },
     clientSideCache: undefined,
     emitInvalidate: undefined,
     socket: {

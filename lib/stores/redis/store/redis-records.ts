@@ -10,6 +10,7 @@ import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { readRecordOptions } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
+import { Throttle } from '../../common/throttle.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
 import { flagOf, integerOf, listOf, script, textOf, wholeMs, type RedisScript } from '../client/redis-script.js';
@@ -18,6 +19,12 @@ import type { Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
 import { RedisServer } from './redis-server.js';
+
+/**
+ * The limit on acquisitions in flight, and that on completions. Both can carry a large record, and a renewal that
+ * waited behind thousands of them would come too late.
+ */
+const MAX_IN_FLIGHT = 64;
 
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
@@ -119,6 +126,8 @@ class RedisRecords implements RecordStore {
   readonly name = 'redis';
   onWarning: ((warning: string) => void) | undefined;
   readonly #channel: string;
+  readonly #acquisitions = new Throttle(MAX_IN_FLIGHT);
+  readonly #completions = new Throttle(MAX_IN_FLIGHT);
   readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
 
   constructor(settings: RedisSettings) {
@@ -159,14 +168,18 @@ class RedisRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const args = [owner, fingerprint, wholeMs(lockTtl)];
-    const found = await trackingUnsent((onSend) => this.#run(acquireScript, key, args, { signal, onSend }));
+    const found = await trackingUnsent((onSend) =>
+      this.#inTurn(this.#acquisitions, signal, () => this.#run(acquireScript, key, args, { signal, onSend })),
+    );
     // The caller may now wait for a notification.
     if (found.state === 'in-flight') this.#lifecycle.current?.server.subscriptions.verify();
     return found;
   }
 
   async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#run(completeScript, key, [owner, wholeMs(ttl), ...this.#announcement(key), JSON.stringify(response)]);
+    return this.#inTurn(this.#completions, undefined, () =>
+      this.#run(completeScript, key, [owner, wholeMs(ttl), ...this.#announcement(key), JSON.stringify(response)]),
+    );
   }
 
   async release(key: string, owner: string): Promise<boolean> {
@@ -199,6 +212,11 @@ class RedisRecords implements RecordStore {
     await server.connection.run(acquireScript, [name], [owner, '', wholeMs(PROBE_TTL_MS)]);
     // An expiry of 0 deletes the record.
     await server.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
+  }
+
+  /** A client for several nodes is not throttled, because a silent node would hold up the others. */
+  #inTurn<T>(throttle: Throttle, signal: AbortSignal | undefined, request: () => Promise<T>): Promise<T> {
+    return this.#lifecycle.get().server.driver.ordered ? throttle.run(signal, request) : request();
   }
 
   async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
