@@ -193,12 +193,12 @@ export class IdempotencyRuntime {
       turn.end();
     });
     this.leases.add(lease);
-    const why = (): string =>
+    const storeFailure = (): string =>
       lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
     const warnIfLost = (): void => {
       if (!lease.lost) return;
       this.logger.warn(
-        `${subject}: the lease expired or was deleted, so another call with the same key may have run too.${why()}`,
+        `${subject}: the lease expired or was deleted, so another call with the same key may have run too.${storeFailure()}`,
       );
     };
     return {
@@ -218,11 +218,13 @@ export class IdempotencyRuntime {
         const recorded = await lease.complete({ content, substitute, retain });
         warnIfLost();
         if (recorded === undefined)
-          this.logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${why()}`);
+          this.logger.error(
+            `${subject}: the record could not be stored, so a repeated call may run again.${storeFailure()}`,
+          );
         if (recorded === substitute)
           this.logger.warn(
             `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
-              `Lower maxSize, or raise the store's limit.${why()}`,
+              `Lower maxSize, or raise the store's limit.${storeFailure()}`,
           );
         return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, subject);
       },

@@ -26,7 +26,7 @@ interface Completion {
 export class RecordLease implements Activity {
   #renewal: Timer | undefined;
   #ended = false;
-  /** The contents whose write got no reply, and may have succeeded. */
+  /** The contents whose write has failed with an error. It may have succeeded on the server. */
   readonly #unconfirmed = new Set<unknown>();
   /** Whether the lease is known to have expired or been deleted, so that another call may have run too. */
   lost = false;
@@ -105,17 +105,17 @@ export class RecordLease implements Activity {
   async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
     const { records, key } = this;
     const { owner, fingerprint, lockTtl } = this.call;
-    const write = (): Promise<boolean> =>
+    const complete = (): Promise<boolean> =>
       records.complete(key, owner, content, retain).catch((error: unknown) => {
         this.#unconfirmed.add(content);
         throw error;
       });
-    if (await write()) return content;
+    if (await complete()) return content;
     // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,
     // because another run can have the same result.
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
     this.lost ||= found.state !== 'completed' || !this.#unconfirmed.has(found.response);
-    if (found.state === 'acquired') return (await write()) ? content : undefined;
+    if (found.state === 'acquired') return (await complete()) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
     return found.fingerprint === fingerprint ? (found.response as string) : undefined;
   }

@@ -22,7 +22,7 @@ export interface LockMetadata {
 
 /** Records a lock on the method's function, and on its prototype in case another decorator replaces that function. */
 export function addLockMetadata(prototype: object, name: string | symbol, method: object, lock: LockMetadata): void {
-  const locks = [...((Reflect.getOwnMetadata(LOCKS, prototype, name) ?? []) as LockMetadata[]), lock];
+  const locks = [...declaredLocks(prototype, name), lock];
   Reflect.defineMetadata(LOCKS, locks, prototype, name);
   Reflect.defineMetadata(LOCKS, locks, method);
 }
@@ -45,19 +45,23 @@ export function restoreLockMetadata(prototype: object, name: string, method: obj
   }
 }
 
-/** Makes the locks of the methods that a handler overrides count as its own, if it calls `super`. */
+/** Records the locks of the methods that a handler overrides, so that its scope keeps them if it calls `super`. */
 export function adoptOverriddenLocks(prototype: object, name: string, method: object): void {
-  const locks = locksAlong(Reflect.getPrototypeOf(prototype), name);
+  const locks = overriddenLocks(prototype, name);
   if (locks.length === 0) return;
   for (const each of [method, ...generatedHandlers(prototype, name)])
     Reflect.defineMetadata(OVERRIDDEN_LOCKS, locks, each);
 }
 
-/** Returns the locks of all methods with that name in a prototype chain. */
-function locksAlong(prototype: object | null, name: string): LockMetadata[] {
-  if (prototype === null) return [];
-  const own = (Reflect.getOwnMetadata(LOCKS, prototype, name) ?? []) as LockMetadata[];
-  return [...locksAlong(Reflect.getPrototypeOf(prototype), name), ...own];
+/** Returns the locks that a class declares for a method, ignoring its base classes. */
+function declaredLocks(prototype: object, name: string | symbol): readonly LockMetadata[] {
+  return (Reflect.getOwnMetadata(LOCKS, prototype, name) as readonly LockMetadata[] | undefined) ?? [];
+}
+
+/** Returns the locks that the base classes of a class declare for a method. */
+function overriddenLocks(prototype: object, name: string): LockMetadata[] {
+  const base = Reflect.getPrototypeOf(prototype);
+  return base === null ? [] : [...overriddenLocks(base, name), ...declaredLocks(base, name)];
 }
 
 /**
@@ -88,7 +92,7 @@ export function locksOf(method: object): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, method) as readonly LockMetadata[] | undefined) ?? [];
 }
 
-/** Returns the locks of a handler, including those from {@link adoptOverriddenLocks}. */
+/** Returns the locks of a handler, including those of `super` that its scope keeps. */
 function handlerLocksOf(handler: object): readonly LockMetadata[] {
   const overridden = Reflect.getOwnMetadata(OVERRIDDEN_LOCKS, handler) as readonly LockMetadata[] | undefined;
   return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
@@ -99,7 +103,7 @@ export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);
 }
 
-/** Returns the ids of the locks of a handler, including the adopted ones and the lease of its idempotency record. */
+/** Returns the ids of the locks that the scope of a handler keeps, including the lease of its idempotency record. */
 export function lockIdsOf(method: object): symbol[] {
   const ids = handlerLocksOf(method).map(({ id }) => id);
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, method) as symbol | undefined;

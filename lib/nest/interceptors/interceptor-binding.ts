@@ -86,7 +86,8 @@ export function positionInterceptors(
   if (prototype === null) return;
   restoreLockMetadata(prototype, name, method);
   const hasOtherInterceptors = [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each));
-  // Only an interceptor needs a lock to outlast `super`. It also keeps the override from locking that key again.
+  // The lock of `super` is kept only if an interceptor may still commit, because the override cannot lock that key
+  // again while it is held.
   if (hasOtherInterceptors || isBoundGlobally) adoptOverriddenLocks(prototype, name, method);
   if (lockIdsOf(method).length === 0) return;
   const locks = locksOf(method);

@@ -51,7 +51,7 @@ export class RedisConnection {
     batch: BatchScript,
     /** The keys that the store needs, for the error of an ACL that denies one. See {@link keyPatternOf}. */
     private readonly keyPattern?: string,
-    /** Whether a request waits for the replies to earlier ones. See {@link #awaitReply}. */
+    /** Whether replies to earlier requests restart the timeout of a request. See {@link #awaitReply}. */
     private readonly awaitsBacklog = false,
   ) {
     this.readiness = new Readiness(driver);
@@ -211,13 +211,14 @@ export class RedisConnection {
   }
 
   /**
-   * Sends a request with a timeout. With `awaitsBacklog`, that counts from the latest reply to any request: on an
-   * ordered connection, each reply brings this one closer, and a new connection would have to send everything again.
+   * Sends a request with a timeout. With `awaitsBacklog`, every reply restarts the timeout: on an ordered connection,
+   * it shows that the requests ahead are being served. Replacing that connection would only send them all again.
    */
   #awaitReply<T>(send: () => Promise<T>, bound: Bound<T>): Promise<T> {
     if (!this.awaitsBacklog || !this.driver.ordered) return bounded(send, bound);
     const { connections } = this.readiness;
-    // ioredis never settles the requests of a lost connection. They and its successor say nothing about each other.
+    // ioredis never settles the requests of a lost connection. Replies on the next connection must not extend their
+    // timeout, and that timeout must not mark the next connection as silent.
     const isLost = (): boolean => this.readiness.connections !== connections;
     return bounded(() => send().finally(() => (this.#lastReplyAt = systemClock.now())), {
       ...bound,
