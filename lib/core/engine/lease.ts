@@ -64,6 +64,8 @@ export class Lease implements Due {
   /** The earliest expiry that an unconfirmed request can cause. */
   #worstCaseExpiry = Infinity;
   #shortestUnconfirmedTtl = Infinity;
+  /** The ttl that the store has last confirmed. For an inherited lease, it can be far below that of the holder. */
+  #confirmedTtl: number;
   #longestTtl: number;
   #renewal: Promise<Renewal> | undefined;
   #lastRenewalEndedAt = -Infinity;
@@ -77,7 +79,7 @@ export class Lease implements Due {
     readonly mode: LockMode,
   ) {
     this.grantedAt = context.clock.now();
-    this.#ttl = this.#longestTtl = ttl;
+    this.#ttl = this.#longestTtl = this.#confirmedTtl = ttl;
     if (hasUnconfirmedRequest) this.#shortestUnconfirmedTtl = ttl;
     storeHold.onLost = (cause) => this.lose(GONE, cause);
   }
@@ -125,7 +127,8 @@ export class Lease implements Due {
     if (!isNeeded || this.#ended || !this.isRenewable || this.#renewal !== undefined) return Infinity;
     const window = this.#reliableTtl * BATCH_WINDOW;
     const due = this.validUntil - this.#reliableTtl * RENEW_WHEN_LEFT;
-    return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + this.#reliableTtl * RETRY_AFTER);
+    const pause = Math.min(this.#reliableTtl, this.#confirmedTtl) * RETRY_AFTER;
+    return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + pause);
   }
 
   /** Adds a holder, and watches the expiry from now on. Concurrent holders must have the same options. */
@@ -282,8 +285,12 @@ export class Lease implements Due {
       return;
     }
     const shortestTtl = Math.min(ttl, this.#shortestUnconfirmedTtl);
-    if (renewal.outcome === 'renewed') this.#worstCaseExpiry = leaseDeadline(sentAt, shortestTtl);
-    else this.#shortestUnconfirmedTtl = shortestTtl;
+    if (renewal.outcome === 'renewed') {
+      this.#worstCaseExpiry = leaseDeadline(sentAt, shortestTtl);
+      this.#confirmedTtl = ttl;
+    } else {
+      this.#shortestUnconfirmedTtl = shortestTtl;
+    }
     this.#lastRenewalEndedAt = this.context.clock.now();
     this.schedule();
     for (const listener of this.#listeners) listener.onRenewal?.(renewal);

@@ -127,6 +127,19 @@ it('sets the ttl of a lease whose waiter changes twice, without making the last 
   expect((await fleet.store.inspect('key'))?.remaining).toBe(4_000);
 });
 
+it('keeps an inherited lease with a shorter ttl if one renewal fails', async () => {
+  const renew = jest.fn<NonNullable<LockStore['renew']>>((requests) => fleet.store.renew!(requests));
+  renew.mockImplementationOnce((requests) => fleet.sleep(ROUND_TRIP).then(() => fleet.store.renew!(requests)));
+  renew.mockRejectedValueOnce(new Error('no reply'));
+  const service = fleet.start(fleet.wrapStore({ renew }));
+  await fleet.occupy('key', 200);
+  fleet.track(service.acquire('key', { ttl: '1m', wait: 100 }));
+  fleet.track(service.acquire('key', { ttl: '2s', wait: 210 }));
+  const last = fleet.track(service.acquire('key', { ttl: '30s' }));
+  await fleet.clock.advance(10_000);
+  expect(last.value?.held).toBe(true);
+});
+
 describe('a backlog', () => {
   it.each<[AcquireOptions, number, AcquireOptions]>([
     [PERMITS, 100, PERMITS],
