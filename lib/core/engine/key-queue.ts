@@ -208,6 +208,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   #advance(): void {
     this.#barrier = undefined;
     if (this.waiters === 0 && this.#requests.length === 0) {
+      this.#window = Infinity;
       if (this.#leases.size === 0) this.onIdle();
       return;
     }

@@ -183,6 +183,17 @@ describe('a backlog', () => {
     expect(served(calls)).toBe(100);
   });
 
+  it('takes free permits in one round trip again after the contention, while a holder remains', async () => {
+    const holders = await hold(99, PERMITS);
+    const [, blocked] = times(2, () => call({ ...PERMITS, wait: 100 }));
+    await fleet.clock.advance(1_000);
+    expect(blocked!.error).toBeInstanceOf(LockContendedError);
+    await Promise.all(holders.map((holder) => holder.release()));
+    const calls = times(99, () => call(PERMITS));
+    await fleet.clock.advance(ROUND_TRIP);
+    expect(served(calls)).toBe(99);
+  });
+
   it('sends one request for each permit that becomes free on its own', async () => {
     const holders = await hold(100, PERMITS);
     times(150, () => call(PERMITS));
