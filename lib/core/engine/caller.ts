@@ -8,8 +8,6 @@ export class Caller {
   readonly since: number;
   /** Whether the caller releases the lock itself, instead of running a callback under it. */
   readonly isManual: boolean;
-  /** The time that the call spent waiting behind other holders for the keys that it has acquired so far, in ms. */
-  contendedFor = 0;
   /** The most recent key for which the call had to wait. */
   contendedKey: string | undefined;
   acquiredKeys = 0;

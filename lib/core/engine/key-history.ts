@@ -4,14 +4,14 @@ import type { Acquirer } from './acquirer.js';
 import type { Refusal, Waiter } from './waiter.js';
 
 /**
- * What has recently kept the waiters of one key waiting. It explains a wait that ends while the store has not replied
- * yet, which is common in a long queue: there, each waiter gets its turn just before its timeout.
+ * The latest events of one key. They explain a wait that ends while the store has not replied yet, which is common in a
+ * long queue: there, each waiter gets its turn just before its timeout.
  */
 export class KeyHistory {
   /** The last time at which the key was known to be taken. */
   #takenUntil = -Infinity;
-  /** The last silence of the store that has ended a wait. It is not contention for the other waiters either. */
-  #silence: { readonly from: number; readonly to: number } | undefined;
+  /** The time of the store's latest grant, and how long after its request that came, in ms. */
+  #lastGrant = { at: -Infinity, latency: 0 };
   /** The error with which the last acquirer has ended. */
   #failure: unknown;
 
@@ -24,48 +24,39 @@ export class KeyHistory {
     this.#takenUntil = this.clock.now();
   }
 
-  /** @param duration the time for which the store has not replied, in ms */
-  noteSilence(duration: number): void {
-    const to = this.clock.now();
-    this.#silence = { from: to - duration, to };
-  }
-
   /** Keeps the last status of an acquirer that is about to end. */
   noteEnd({ isContended, status }: Acquirer): void {
     if (isContended) this.noteTaken();
     if (status !== undefined) this.#failure = status.kind === 'unreachable' ? status.cause : undefined;
   }
 
-  /** Tells the waiter's call how long this key was taken, in case its wait for a further key ends without a reply. */
-  noteGrant(waiter: Waiter): void {
+  noteGrant(acquirer: Acquirer): void {
+    const at = this.clock.now();
+    this.noteEnd(acquirer);
     this.#failure = undefined;
-    const contendedFor = this.#contendedFor(waiter, this.#takenUntil);
-    if (contendedFor === 0) return;
-    waiter.caller.contendedFor += contendedFor;
-    waiter.caller.contendedKey = this.key;
+    // A request that had a status was waiting for a holder or for a retry, so its duration says nothing of the store.
+    this.#lastGrant = { at, latency: acquirer.status === undefined ? at - acquirer.updatedAt : 0 };
+  }
+
+  /** Returns the last key of the waiter's call that was known to be taken while the call waited for it. */
+  contendedKeyOf({ caller, enqueuedAt }: Waiter): string | undefined {
+    return this.#takenUntil > enqueuedAt ? this.key : caller.contendedKey;
   }
 
   /**
-   * Returns the refusal for a wait that ends without a reply. If the request is recent, the store has not failed, so
-   * the cause that consumed most of the wait is reported.
+   * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
+   * and the store is neither silent nor slower than the wait.
    *
    * @param sentAt the time at which the waiter's request was sent, if it has one
    */
   explain(waiter: Waiter, sentAt = Infinity): Refusal {
-    const { caller, enqueuedAt } = waiter;
+    const { enqueuedAt, request } = waiter;
     const now = this.clock.now();
-    const silentSince = Math.max(enqueuedAt, Math.min(this.#takenUntil, sentAt));
-    const contendedHere = this.#contendedFor(waiter, silentSince);
-    if (now - silentSince < MAX_SILENCE_MS && caller.contendedFor + contendedHere >= caller.waited / 2) {
-      return { kind: 'contended', key: contendedHere > 0 ? this.key : caller.contendedKey, holder: undefined };
-    }
-    return { kind: 'unavailable', cause: this.#failure, silentFor: now - enqueuedAt - contendedHere };
-  }
-
-  /** Returns the part of a wait, up to the time `until`, in which the store was not silent. */
-  #contendedFor({ enqueuedAt }: Waiter, until: number): number {
-    const { from = 0, to = 0 } = this.#silence ?? {};
-    const silentFor = Math.max(0, Math.min(to, until) - Math.max(from, enqueuedAt));
-    return Math.max(0, until - enqueuedAt - silentFor);
+    const silentFor = now - Math.max(enqueuedAt, this.#lastGrant.at, Math.min(this.#takenUntil, sentAt));
+    if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
+    const key = this.contendedKeyOf(waiter);
+    if (key !== undefined && this.#lastGrant.latency < request.wait)
+      return { kind: 'contended', key, holder: undefined };
+    return { kind: 'unavailable', cause: this.#failure, silentFor: now - enqueuedAt };
   }
 }

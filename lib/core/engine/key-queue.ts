@@ -133,7 +133,6 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   refuse(waiter: Waiter, refusal: Refusal): void {
     // Recorded for the waiters behind it, which may time out before their own request has a reply.
     if (this.#obstacle(waiter)?.kind === 'contended') this.#history.noteTaken();
-    else if (refusal.kind === 'unavailable') this.#history.noteSilence(refusal.silentFor);
     this.#reject(waiter, refusal);
     this.#advance();
   }
@@ -298,7 +297,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     const { waiter } = this.#requests.find((other) => other === request || canUse(other)) as StoreRequest;
     this.#removeRequest(request);
     if (!request.acquirer.wasBlocked) this.#window += WINDOW_GROWTH;
-    this.#history.noteEnd(request.acquirer);
+    this.#history.noteGrant(request.acquirer);
     // The acquirer has set the ttl for a waiter that has left since. This second change is not awaited: in an
     // overloaded queue, the next waiter would time out during it too.
     if (waiter.request.ttl !== ttl) void lease.renew(waiter.request.ttl);
@@ -315,7 +314,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (first.isExclusive) this.#exclusiveLease = lease;
     for (const waiter of group) {
       const { caller, request } = waiter;
-      this.#history.noteGrant(waiter);
+      caller.contendedKey = this.#history.contendedKeyOf(waiter);
       waiter.grant(new Hold(this.context, { queue: this, caller, request, lease, handOffs: handOffs++ }));
     }
     this.#advance();

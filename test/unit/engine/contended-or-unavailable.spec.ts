@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../../lib/core/contract/index.js';
 import type { Hold } from '../../../lib/core/engine/hold.js';
+import type { LockRequest } from '../../../lib/core/engine/lock-request.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { codeOf } from '../../support/failure.js';
 import { TestEngine } from '../../support/test-engine.js';
@@ -106,6 +107,41 @@ it.each([1, 2, 20, Infinity])(
     await rival.close();
   },
 );
+
+/** Makes a call every 10 ms, and returns the error codes. */
+async function overload(duration: number, options: Partial<LockRequest>, hold: number): Promise<Set<unknown>> {
+  const use = (granted: Hold) => elapse(hold).then(() => void granted.release());
+  const outcomes = [];
+  for (let elapsed = 0; elapsed < duration; elapsed += 10) {
+    outcomes.push(process.acquire('k', options).then(use, codeOf));
+    await elapse(10);
+  }
+  return new Set((await Promise.all(outcomes)).filter(Boolean));
+}
+
+it.each([1, 2])('reports contention again once a stall of the store has ended, with a limit of %d', async (limit) => {
+  const store = distant();
+  const acquire = store.acquire.bind(store);
+  const stall = elapse(2_000);
+  let isStalled = false;
+  store.acquire = (request) => (isStalled ? stall.then(() => acquire(request)) : acquire(request));
+  setTimeout(() => (isStalled = true), 1_000);
+  process = new TestEngine(store);
+  const load = () => overload(2_000, { mode: modeOf(limit), wait: 1_000 }, 30);
+  const during = load();
+  await stall;
+  expect(await load()).toEqual(new Set(['LOCK_CONTENDED']));
+  await during;
+});
+
+it('reports contention for permits that a slow store grants one after another', async () => {
+  const store = memoryStore();
+  const acquire = store.acquire.bind(store);
+  let turn = Promise.resolve();
+  store.acquire = (request) => (turn = turn.then(() => elapse(80))).then(() => acquire(request));
+  process = new TestEngine(store);
+  expect(await overload(3_000, { mode: modeOf(5), wait: 1_000 }, 50)).toEqual(new Set(['LOCK_CONTENDED']));
+});
 
 describe('a stall of the event loop', () => {
   it(

@@ -11,6 +11,7 @@ const WAIT_MS = 1_000;
 const TTL_MS = 30_000;
 /** Completions count from the time at which the first callers have timed out. */
 const MEASURED = { from: 1_200, to: 4_200 };
+const STALL_AT_MS = 500;
 /** The arrivals, as a multiple of what the key could serve if each turn took only a round trip and a hold. */
 const OVERLOAD = 5;
 const END = new Error('the load has ended');
@@ -29,7 +30,12 @@ export const overloadWorkloads = plans.map((plan): Workload => {
     handOff: { ...DEFAULT_HAND_OFF, max: plan.handOffs },
     latency: plan.roundTrip / 2,
     timeout: 1_000,
-    faults: [],
+    faults: Array.from({ length: plan.stall > 0 ? plan.processes : 0 }, (_, process) => ({
+      kind: 'stalled replies',
+      process,
+      at: STALL_AT_MS,
+      duration: plan.stall,
+    })),
   });
   return Object.assign((world: World) => start(world, plan), { restrict });
 });
@@ -42,7 +48,8 @@ function start(world: World, plan: Plan): ReturnType<Workload> {
   timeline.log('plan', JSON.stringify(plan));
 
   async function call(process: Process, kind: Kind, key: keyof History, signal: AbortSignal): Promise<void> {
-    const record: Call = { process: process.host.name, kind: kind.name, isMeasured: false };
+    const mayMeetStall = plan.stall > 0 && timeline.now < STALL_AT_MS + plan.stall;
+    const record: Call = { process: process.host.name, kind: kind.name, mayMeetStall, isMeasured: false };
     const id = history[key].push(record);
     const keys = [key, ...Array.from({ length: kind.furtherKeys ?? 0 }, (_, index) => `${key}:${id}:${index}`)];
     const wait = key === 'patient' ? { wait: Infinity, signal } : { wait: WAIT_MS };

@@ -20,6 +20,8 @@ export interface Plan {
   readonly roundTrip: number;
   readonly hold: number;
   readonly handOffs: number;
+  /** For how long the store stalls, once the key is overloaded. */
+  readonly stall: number;
 }
 
 const WRITER: Kind = { name: 'writer', options: {} };
@@ -49,4 +51,5 @@ export const plans = fc.record<Plan>({
   roundTrip: fc.constantFrom(20, 40),
   hold: fc.constantFrom(10, 50),
   handOffs: fc.constantFrom(100, 100, 0),
+  stall: fc.constantFrom(0, 0, 700, 1_500),
 });
