@@ -401,8 +401,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (this.#barrier?.isExclusive !== false || this.#requestOf(waiter) !== undefined) return false;
     // This process holds all permits.
     if (this.#requestsOfMode(this.#barrier).length === 0) return true;
-    // The requests in flight are for earlier callers, so a single attempt need not wait for their replies.
-    return waiter.isSingleAttempt && this.#leases.size > 0 && this.#acquirerOf(waiter) === undefined;
+    // Earlier callers have requested the other permits. A single attempt waits only for a sign that the store is up: on
+    // a busy semaphore, some request is always in flight.
+    if (!waiter.isSingleAttempt || this.#acquirerOf(waiter) !== undefined) return false;
+    return this.leases.some(({ grantedAt }) => grantedAt >= waiter.enqueuedAt);
   }
 
   #refusalOnArrival(waiter: Waiter): Refusal | undefined {

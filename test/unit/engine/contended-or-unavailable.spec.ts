@@ -143,6 +143,16 @@ it('reports contention for permits that a slow store grants one after another', 
   expect(await overload(3_000, { mode: modeOf(5), wait: 1_000 }, 50)).toEqual(new Set(['LOCK_CONTENDED']));
 });
 
+it('reports an outage to single attempts beside a local holder of permits', async () => {
+  const store = memoryStore();
+  const options = { mode: modeOf(3), wait: 0 };
+  process = new TestEngine(store);
+  await process.acquire('k', options);
+  await elapse(10);
+  store.acquire = () => elapse(1_000).then(() => Promise.reject(new Error('timeout')));
+  expect(await overload(400, options, 0)).toEqual(new Set(['LOCK_UNAVAILABLE']));
+});
+
 describe('a stall of the event loop', () => {
   it(
     'that the refusal of many waiters causes is not reported as an outage',

@@ -226,6 +226,19 @@ describe('a backlog', () => {
     expect(acquire).toHaveBeenCalledTimes(10);
   });
 
+  it('does not form from single attempts, although some permit is always being requested', async () => {
+    const waits: number[] = [];
+    for (let count = 0; count < 500; count += 1) {
+      const calledAt = fleet.clock.now();
+      const noteWait = () => waits.push(fleet.clock.now() - calledAt);
+      const use = () => (noteWait(), fleet.sleep(30));
+      void locks.withLock('key', { permits: 20, wait: 0 }, use).catch(noteWait);
+      await fleet.clock.advance(count < 20 ? 2 : 1);
+    }
+    await fleet.clock.advance(10_000);
+    expect(Math.max(...waits)).toBeLessThanOrEqual(2 * ROUND_TRIP);
+  });
+
   it('retries 8 requests during an outage', async () => {
     acquire.mockImplementation(() => fleet.sleep(ROUND_TRIP).then(() => Promise.reject(new Error('timeout'))));
     times(150, () => call(PERMITS));

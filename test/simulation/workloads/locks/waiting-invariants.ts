@@ -276,7 +276,20 @@ function hasEvidenceOfContention({ calls, world }: Records, call: Call): boolean
   const neighbours = calls.filter((other) => areLocalRivals(other, call));
   return (
     reports.some(({ kind, at }) => kind === 'contended' && at >= from) ||
-    neighbours.some((other) => mayHold(other, { from, to })) ||
+    (options.wait === 0 ? mayBeFull(call, neighbours) : neighbours.some((other) => mayHold(other, { from, to }))) ||
     neighbours.filter((other) => overlap(demandOf(other), { from: to, to })).length > options.maxWaiters
   );
+}
+
+/**
+ * Whether a single attempt has a reason to count the permits of its process as taken. Requests without a reply count
+ * only if the store has granted another one meanwhile.
+ */
+function mayBeFull(call: Call, neighbours: readonly Call[]): boolean {
+  const wait = { from: call.calledAt, to: call.waitEndedAt };
+  const holders = neighbours.filter((other) => mayHold(other, wait));
+  if (holders.some(({ waitEndedAt }) => waitEndedAt >= wait.from)) return true;
+  // It does not overtake a waiter for whom there is no room either.
+  const waiters = neighbours.filter((other) => overlap(demandOf(other), wait) && !holders.includes(other));
+  return [call, ...waiters].some((waiter) => exceedLimit([waiter, ...holders]));
 }
