@@ -5,6 +5,8 @@ import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
+/** No store refuses shorter content for its size, so that never gets the substitute. */
+const LARGE_CONTENT_LENGTH = 64_000;
 /** The number of consecutive refusals after which the substitute is written. */
 const MAX_REFUSALS = 5;
 /** A slower failure is probably a timeout, which congestion causes too. This is half the usual `commandTimeout`. */
@@ -61,6 +63,7 @@ export class RecordLease implements Activity {
     const { lockTtl, wait } = this.call;
     const write = (content: string) =>
       this.#tryComplete(content, completion.retain).catch((error: unknown) => this.#onFailure('completion', error));
+    const isLarge = completion.content.length >= LARGE_CONTENT_LENGTH;
     const start = this.clock.now();
     // The writes that have failed although the store was available, and the latest run of quick ones among them.
     let [failures, refusals] = [0, 0];
@@ -68,7 +71,7 @@ export class RecordLease implements Activity {
       const elapsed = this.clock.now() - start;
       let recorded = await write(completion.content);
       const isQuick = this.clock.now() - start - elapsed < REFUSAL_MS;
-      if (recorded === undefined && !this.#ended && (await this.#isStoreAvailable())) {
+      if (recorded === undefined && isLarge && !this.#ended && (await this.#isStoreAvailable())) {
         failures += 1;
         refusals = isQuick ? refusals + 1 : 0;
         // One failure proves nothing: an outage may have ended just after it.

@@ -222,7 +222,7 @@ describe('IdempotencyService', () => {
   });
 
   describe('with a store that refuses large records', () => {
-    const LARGE = 'x'.repeat(10_000);
+    const LARGE = 'x'.repeat(100_000);
     const NOT_REPLAYABLE = { code: 'IDEMPOTENCY_NOT_REPLAYABLE', detail: expect.stringContaining('too large') };
 
     /** @param delay how long the store takes to refuse a record, in ms */
@@ -264,6 +264,15 @@ describe('IdempotencyService', () => {
       await first;
 
       expect(await idempotency.run('k', () => 'again')).toBe(LARGE);
+    });
+
+    it('writes a small result in full, however often it is refused while renewals succeed', async () => {
+      const { records, complete } = limitedRecords();
+      for (let refusals = 0; refusals < 5; refusals += 1) complete.mockRejectedValueOnce(new Error('connection lost'));
+      const idempotency = await service({ records });
+      await idempotency.run('k', () => 'small');
+
+      expect(await idempotency.run('k', () => 'again')).toBe('small');
     });
 
     it('does not take its own small record for that of another call, if the reply was lost', async () => {
