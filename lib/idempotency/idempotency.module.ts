@@ -8,7 +8,7 @@ import {
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { optionError } from '../core/options/index.js';
-import { layersOf, refuseGeneratedHandlers } from '../nest/method-decorator.js';
+import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
@@ -131,12 +131,7 @@ function checkIdempotentMethods(
       isMetadataVerified = true;
       runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
 
-      refuseGeneratedHandlers(
-        type.prototype,
-        name,
-        callSite,
-        'so the method is not one operation. Move @Idempotent() to the service method that has the effect, or give the route a handler of its own',
-      );
+      refuseContractHandler(type.prototype, name, method, callSite);
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(
           callSite,

@@ -1,9 +1,8 @@
 // Records and replays a route handler, whose outcome is its HTTP response.
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
-import { implementationOf, type Implementation } from '../nest/implementation.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
-import { hasSentError, isClientGone } from '../nest/interceptors/transports.js';
+import { hasSentError } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
@@ -122,130 +121,53 @@ async function replayOrExecute(
 }
 
 async function executeAndRecord(
-  runtime: IdempotencyRuntime,
+  { settings }: IdempotencyRuntime,
   call: RouteCall,
   acquisition: Acquisition,
   request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
-  const recorder = new Recorder(runtime, call, acquisition, request, response);
-  const execution = await recorder.run(() => acquisition.execute());
-  const implementation = execution.state === 'completed' && recorder.isOpen && implementationOf(resultOf(execution));
-  return implementation
-    ? deferTo(implementation, recorder)
-    : recorder.conclude(execution, { handlerStatus: response.statusCode, alwaysResponds: true });
-}
-
-/**
- * Records the outcome of the implementation that a handler has returned, instead of the handler's own. A response
- * that is sent before the implementation starts, such as a validation error, frees the key.
- */
-function deferTo(implementation: Implementation, recorder: Recorder): Attempt {
-  const notStarted: Execution = { state: 'skipped', outcome: { error: new RequestAbandoned() } };
-  recorder.awaitResponse({ execution: notStarted });
-  let last = Promise.resolve(notStarted);
-  // Only a failure may run again, for middleware that retries. After an interceptor's timeout, both the abandoned call
-  // and its retry reach the work, and share one run.
-  const runOnce = async (earlier: Promise<Execution>, work: () => unknown): Promise<Execution> => {
-    const previous = await earlier;
-    if (previous.state === 'completed' || !recorder.isOpen) return previous;
-    const ended = await recorder.run(() => execute(work));
-    // With ts-rest, the work can also fail by returning a status such as 503.
-    const status = implementation.statusOf(resultOf(ended));
-    const execution: Execution = isRetryableStatus(Number(status)) ? { ...ended, state: 'failed' } : ended;
-    await recorder.conclude(execution, { alwaysResponds: implementation.alwaysResponds, delivered: true });
-    return execution;
+  let sent: Sent | undefined;
+  // While the handler runs, the response is not delayed: the handler may be waiting for it.
+  let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
+    const byHandler = isInsideHandler(response);
+    // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
+    // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
+    sent =
+      byHandler || (request.state === 'active' && !isRetryableStatus(status))
+        ? { content, status, byHandler }
+        : PREEMPTED;
+    return undefined;
   };
-  const result = implementation.wrap((work) => (last = runOnce(last, work)).then(unwrap));
-  return { execution: { state: 'completed', outcome: { result } }, giveUp: () => last.then(() => recorder.giveUp()) };
-}
+  observeResponse(response, settings.replayHeaders, (content, status) => onSent(content, status));
 
-/** An attempt that awaits its response. */
-interface EndedAttempt extends Attempt {
-  /** The status when the handler ended. A response with another one comes from an interceptor or a filter. */
-  readonly handlerStatus?: number;
-  /** Whether the response to a client that has disconnected still results from the execution. */
-  readonly alwaysResponds?: boolean;
-}
-
-/** Settles an acquisition with the response that results from its execution. */
-class Recorder {
-  readonly #grace: WakeSignal;
-  /** The response, if it was sent during an execution. */
-  #sent: Sent | undefined;
-  /** `undefined` during an execution. */
-  #ended: EndedAttempt | undefined;
-  #settled: Promise<void> | undefined;
-
-  constructor(
-    { settings }: IdempotencyRuntime,
-    private readonly call: RouteCall,
-    private readonly acquisition: Acquisition,
-    private readonly request: CurrentRequest,
-    private readonly response: HttpResponse,
-  ) {
-    this.#grace = new WakeSignal({ clock: settings.clock });
-    observeResponse(response, settings.replayHeaders, (content, status) => this.#onSent(content, status));
+  const execution = await handling.run(response, () => acquisition.execute());
+  if (execution.state === 'skipped') sent ??= PREEMPTED;
+  if (sent !== undefined) {
+    // An error thrown after the handler has sent its whole response does not change what the client received.
+    const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
+    const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
+    await deferErrors(resultOf(final), settle(call, acquisition, final, sent));
+    return { execution: final };
   }
 
-  /** Whether the outcome of another execution could still become the response, and be recorded. */
-  get isOpen(): boolean {
-    return this.#sent === undefined && this.#settled === undefined;
-  }
-
-  run(start: () => Promise<Execution>): Promise<Execution> {
-    this.#ended = undefined;
-    return handling.run(this.response, start);
-  }
-
-  /** Settles with the response that was sent during an execution, or else with the next one. */
-  async conclude(execution: Execution, details: Omit<EndedAttempt, 'execution'>): Promise<Attempt> {
-    const sent = this.#sent ?? (execution.state === 'skipped' ? PREEMPTED : undefined);
-    if (sent !== undefined) {
-      // An error thrown after the handler has sent its whole response does not change what the client received.
-      const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
-      const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
-      await deferErrors(resultOf(final), this.#settle(final, sent));
-      return { execution: final };
-    }
-    const attempt = { ...details, execution, giveUp: () => this.giveUp() };
-    this.awaitResponse(attempt);
-    whenClosed(this.response, () => void this.#grace.sleep(DISCONNECT_GRACE_MS).then(attempt.giveUp));
-    return attempt;
-  }
-
-  /** Makes the next response settle `attempt`. */
-  awaitResponse(attempt: EndedAttempt): void {
-    this.#ended = attempt;
-  }
-
-  /** Ends the wait for the response. It has no effect during an execution. */
-  async giveUp(): Promise<void> {
-    if (this.#ended !== undefined) await this.#settle(this.#ended.execution, NO_RESPONSE);
-  }
-
-  #onSent(content: Sent['content'], status: number): Promise<void> | undefined {
-    const { request, response } = this;
-    const isInside = isInsideHandler(response);
-    if (this.#ended === undefined) {
-      // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
-      // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
-      const isOwn = isInside || (request.state !== 'abandoned' && !isRetryableStatus(status));
-      this.#sent = isOwn ? { content, status, byHandler: isInside } : PREEMPTED;
-      // The response is not delayed: the handler may be waiting for it.
-      return undefined;
-    }
-    const { execution, delivered, handlerStatus, alwaysResponds } = this.#ended;
-    if (request.state !== 'active' && !delivered) return this.#settle(execution, PREEMPTED);
-    // oRPC sends nothing to a client that has disconnected. Nest then sends an empty success, which is not the outcome.
-    if (!alwaysResponds && isClientGone(request.context)) return this.#settle(execution, NO_RESPONSE);
-    return this.#settle(execution, { content, status, byHandler: status === handlerStatus || isInside });
-  }
-
-  #settle(execution: Execution, sent: Sent): Promise<void> {
-    this.#grace.notify();
-    return (this.#settled ??= settle(this.call, this.acquisition, execution, sent));
-  }
+  const handlerStatus = response.statusCode;
+  const grace = new WakeSignal({ clock: settings.clock });
+  let settled: Promise<void> | undefined;
+  const settleOnce = (outcome: Sent): Promise<void> => {
+    grace.notify();
+    return (settled ??= settle(call, acquisition, execution, outcome));
+  };
+  const giveUp = () => settleOnce(NO_RESPONSE);
+  const attempt: Attempt = { execution, giveUp };
+  onSent = (content, status) =>
+    settleOnce(
+      request.state !== 'active' && !attempt.delivered
+        ? PREEMPTED
+        : { content, status, byHandler: status === handlerStatus || isInsideHandler(response) },
+    );
+  whenClosed(response, () => void grace.sleep(DISCONNECT_GRACE_MS).then(giveUp));
+  return attempt;
 }
 
 /** Records the response, or frees the key. */

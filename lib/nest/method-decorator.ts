@@ -6,6 +6,7 @@ import { LockOptionsError } from '../core/errors/index.js';
 import { keepParameters } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { generatedHandlers, type ReturnShape } from './lock-metadata.js';
+import { isContractHandler } from './nest-internals.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
@@ -59,21 +60,15 @@ export function decoratedMethod(
 }
 
 /**
- * Rejects a method from which another decorator has generated handlers so far.
+ * Rejects a handler or a router of ts-rest or oRPC. It only returns its implementation, which the library runs later.
  *
- * @param advice the consequence and the fix
  * @throws LockOptionsError
  */
-export function refuseGeneratedHandlers(
-  prototype: object | null,
-  name: string | symbol,
-  callSite: string,
-  advice: string,
-): void {
-  if (generatedHandlers(prototype, name).length === 0) return;
+export function refuseContractHandler(prototype: object | null, name: string, method: object, callSite: string): void {
+  if (!isContractHandler(method) && generatedHandlers(prototype, name).length === 0) return;
   throw optionError(
     callSite,
-    `a decorator such as @TsRestHandler(router) or @Implement(router) generates handlers from the method, ${advice}`,
+    'a handler or a router, as of ts-rest or oRPC, returns before its work has started. Move the decorator to the service method that does the work',
   );
 }
 

@@ -134,6 +134,12 @@ export function isRouteHandler(method: object): boolean {
   return Reflect.hasMetadata(PATH_METADATA, method);
 }
 
+/** Whether a handler has `@TsRestHandler()` or `@Implement()` of oRPC, each of which binds an interceptor. */
+export function isContractHandler(handler: object): boolean {
+  const names = ['TsRestHandlerInterceptor', 'ImplementInterceptor'];
+  return interceptorsOf(handler).some((each) => typeof each === 'function' && names.includes(each.name));
+}
+
 /** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */
 export function routeConstraints(type: object, handler: object): unknown[] {
   const metadata = (name: string): unknown => Reflect.getMetadata(name, handler) ?? Reflect.getMetadata(name, type);

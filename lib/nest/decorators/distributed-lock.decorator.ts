@@ -6,6 +6,7 @@ import {
   checkTemplates,
   durationUnitWarnings,
   lockRulesExcept,
+  optionError,
   readOptions,
   rules,
   type LockOptions,
@@ -13,18 +14,11 @@ import {
 } from '../../core/options/index.js';
 import { show } from '../../utils/show.js';
 import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
-import { addLockMetadata, type ReturnShape } from '../lock-metadata.js';
+import { addLockMetadata, generatedHandlers, type ReturnShape } from '../lock-metadata.js';
 import { injectRuntimeRef } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
 import { lockedAsyncIterable, lockedObservable, lockedPromise, type ContendedCall } from './locked-method.js';
-import {
-  decoratedMethod,
-  refuseBareUse,
-  refuseGeneratedHandlers,
-  replaceMethod,
-  returnShape,
-  type Method,
-} from '../method-decorator.js';
+import { decoratedMethod, refuseBareUse, replaceMethod, returnShape, type Method } from '../method-decorator.js';
 import { methodInfo } from './method-info.js';
 
 /** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
@@ -158,12 +152,12 @@ function lockedBy(key: KeySource, options: object) {
     const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
-    refuseGeneratedHandlers(
-      target,
-      name,
-      callSite,
-      'and those would run without the lock. Place @DistributedLock() below that decorator',
-    );
+    if (generatedHandlers(target, name).length > 0) {
+      throw optionError(
+        callSite,
+        'a decorator such as @TsRestHandler(router) or @Implement(router) generates handlers from the method, and those would run without the lock. Place @DistributedLock() below that decorator',
+      );
+    }
     readOptions({ callSite, example: "{ wait: '5s' }" }, RULES, options);
     const {
       condition,

@@ -2,10 +2,9 @@ import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { IMPLEMENTATION_ADVICE } from '../jobs/job.decorator.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
-import { refuseGeneratedHandlers } from '../method-decorator.js';
+import { refuseContractHandler } from '../method-decorator.js';
 import { refuseGrpcStream } from '../nest-internals.js';
 import { RunOnce } from '../run-once.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
@@ -55,7 +54,7 @@ export class LockExplorer implements OnModuleInit {
   private check({ type, methods }: DecoratedClass): void {
     for (const { name, method, jobs } of methods) {
       for (const job of jobs) {
-        refuseGeneratedHandlers(type.prototype, name, `The job ${job.name}`, IMPLEMENTATION_ADVICE);
+        refuseContractHandler(type.prototype, name, method, `The job ${job.name}`);
         this.runtime.jobs.check(job);
       }
       for (const lock of locksOf(method)) {

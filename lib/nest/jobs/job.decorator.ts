@@ -1,7 +1,6 @@
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
-import { implementationOf } from '../implementation.js';
 import {
   decoratedMethod,
   refuseBareUse,
@@ -10,12 +9,8 @@ import {
   streamShapeOf,
   type Method,
 } from '../method-decorator.js';
-import { isRouteHandler } from '../nest-internals.js';
 import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledRun } from './scheduler.js';
-
-export const IMPLEMENTATION_ADVICE =
-  'so the work would run after the job has ended. Move the decorator to the service method that does the work';
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
@@ -82,8 +77,6 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       const { jobs } = ref.current ?? (await ref.started(callSite));
       const result = await jobs.run(job.settingsFor(this), scheduled, () => body.apply(this, args));
       if (streamShapeOf(result) !== undefined) throw streamError(callSite);
-      if (implementationOf(result) && isRouteHandler(Reflect.get(target, name) as object))
-        throw optionError(callSite, `the handler returned its implementation, ${IMPLEMENTATION_ADVICE}`);
       return result;
     };
     replaceMethod(target, name, descriptor, wrapped);

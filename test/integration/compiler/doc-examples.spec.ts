@@ -30,7 +30,9 @@ const GIVEN: Readonly<Record<string, string>> = {
     declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
     declare class Mailer { sendCode(userId: number): Promise<void> }
     declare class SmsGateway { send(text: string): Promise<void> }`,
-  'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
+  'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };
+    declare const contract: { createOrder: { method: 'POST'; path: '/orders'; body: ContractPlainType<{ sku: string }>;
+    responses: { 201: ContractPlainType<{ id: string }> } } }; import type { ContractPlainType } from '@ts-rest/core';`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
     declare const id: number; declare const url: string; declare class InternalServiceGuard {}`,
