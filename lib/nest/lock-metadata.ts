@@ -73,12 +73,14 @@ export function generatedHandlers(prototype: object | null, name: string | symbo
   if (owner === null) return [];
   const typesOf = (method: string | symbol): unknown => Reflect.getOwnMetadata('design:paramtypes', owner, method);
   const types = typesOf(name);
-  if (types === undefined) return [];
-  return Reflect.ownKeys(owner).flatMap((other) => {
-    if (other === name || typesOf(other) !== types) return [];
-    const handler: unknown = Reflect.getOwnPropertyDescriptor(owner, other)?.value;
-    return typeof handler === 'function' && transportsOf(handler).length > 0 ? [handler] : [];
-  });
+  const handlerAt = (key: string | symbol): object[] => {
+    const method: unknown = Reflect.getOwnPropertyDescriptor(owner, key)?.value;
+    return typeof method === 'function' && transportsOf(method).length > 0 ? [method] : [];
+  };
+  // Generated routes share that array with each other too. A router is no handler itself, and precedes its routes.
+  if (types === undefined || handlerAt(name).length > 0) return [];
+  const keys = Reflect.ownKeys(owner);
+  return keys.slice(keys.indexOf(name) + 1).flatMap((other) => (typesOf(other) === types ? handlerAt(other) : []));
 }
 
 /** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */

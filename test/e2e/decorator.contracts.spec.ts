@@ -189,6 +189,25 @@ describe('a handler of neither library', () => {
     const first = { status: 200, body: 'run 1' };
     expect([await get(url), await get(url)]).toEqual([first, first]);
   });
+
+  it.each([
+    ['@DistributedLock()', (name: string) => DistributedLock(name)],
+    ['@Idempotent()', (name: string) => Idempotent(name)],
+    ['@WithoutOverlapping()', (name: string) => WithoutOverlapping(name)],
+  ])('accepts %s on generated routes that share their parameter types', async (_name, ours) => {
+    @Controller()
+    class Orders {}
+    const types: unknown[] = [];
+    for (const [index, name] of ['pay', 'refund', 'cancel', 'ship'].entries()) {
+      const descriptor = { value: async () => name, configurable: true, writable: true };
+      const decorators = index % 2 === 0 ? [ours(name), Get(name)] : [Get(name), ours(name)];
+      Object.defineProperty(Orders.prototype, name, descriptor);
+      Reflect.defineMetadata('design:paramtypes', types, Orders.prototype, name);
+      stack(...decorators)(Orders.prototype, name, descriptor);
+    }
+    const url = await serve(Orders);
+    expect([(await get(`${url}/pay`)).body, (await get(`${url}/refund`)).body]).toEqual(['pay', 'refund']);
+  });
 });
 
 it("the guide's handler passes the key and the client to an idempotent service", async () => {
