@@ -14,8 +14,11 @@ export class AsyncContext<T> {
   }
 }
 
-/** The async context in which the library was loaded, which belongs to no request. */
-const background = new AsyncResource('DistributedLockBackground');
+/**
+ * The async context in which the library was loaded, which belongs to no request. It stays usable when it is marked as
+ * destroyed, and `jest --detectOpenHandles` would otherwise report it.
+ */
+const background = new AsyncResource('DistributedLockBackground').emitDestroy();
 
 /**
  * Starts work that outlasts its caller or serves others too. It neither joins the caller's trace nor keeps its context

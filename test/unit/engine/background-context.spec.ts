@@ -1,10 +1,11 @@
 // Tracing agents find the parent of a span in the async context of the request to the store.
-import { afterEach, expect, it } from '@jest/globals';
-import { AsyncLocalStorage } from 'node:async_hooks';
+import { afterEach, expect, it, jest } from '@jest/globals';
+import { AsyncLocalStorage, createHook } from 'node:async_hooks';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { Sweeper } from '../../../lib/stores/sql/sweeper.js';
 import { sleep, systemClock } from '../../../lib/utils/clock.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { nextTurn } from '../../support/time.js';
 
 const request = new AsyncLocalStorage<string>();
 
@@ -17,6 +18,18 @@ it('runs a timer outside the request that set it, but continues a sleep within i
     await sleep(systemClock, 1);
     expect(request.getStore()).toBe('alice');
   });
+});
+
+it('leaves no async resource that jest --detectOpenHandles would report', async () => {
+  const resources = new Map<number, { type: string; isDestroyed: boolean }>();
+  const hook = createHook({
+    init: (id, type) => type.startsWith('DistributedLock') && resources.set(id, { type, isDestroyed: false }),
+    destroy: (id) => Object.assign(resources.get(id) ?? {}, { isDestroyed: true }),
+  }).enable();
+  await jest.isolateModulesAsync(async () => void (await import('../../../lib/utils/async-context.js')));
+  await nextTurn();
+  hook.disable();
+  expect([...resources.values()]).toEqual([{ type: 'DistributedLockBackground', isDestroyed: true }]);
 });
 
 it('sweeps outside the request that triggered the sweep', () => {
