@@ -116,7 +116,7 @@ describe.each(['connection', 'pool'])('the last idle connection of a store with 
     return { locks, proxy };
   }
 
-  test('stays open, because a login can take too long in a busy process', async () => {
+  test('outlasts that timeout, because a login can take too long in a busy process', async () => {
     const { proxy } = await idleEngine();
 
     expect(proxy.connections).toBe(1);

@@ -3,7 +3,7 @@ import { beforeEach, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';
-import { nextTurn as turn } from '../../support/time.js';
+import { elapse, nextTurn as turn } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
 useVirtualTime();
@@ -25,6 +25,7 @@ beforeEach(() => {
 class Client extends EventEmitter {
   readonly _queryable = true;
   readonly number = made.push(this);
+  isEnded = false;
 
   connect(done: () => void): void {
     if (silent) return;
@@ -52,14 +53,14 @@ class Client extends EventEmitter {
   }
 
   end(done?: () => void): void {
+    this.isEnded = true;
     done?.();
   }
 }
 
-function poolOf(max: number): PostgresClientPool {
-  // Idle timers would keep the process alive after the last test.
-  const template = new pg.Pool({ idleTimeoutMillis: 0, Client: Client as unknown as new () => pg.Client });
-  const source = { config: { max }, template };
+function poolOf(max: number, idleTimeoutMillis = 0): PostgresClientPool {
+  const template = new pg.Pool({ idleTimeoutMillis, Client: Client as unknown as new () => pg.Client });
+  const source = { config: { max, min: 1 }, template };
   return new PostgresClientPool({
     source,
     address: 'db:5432',
@@ -105,6 +106,27 @@ test('a client that arrives after its caller has timed out returns to the pool',
   first.release();
   expect((await pool.connect(20_000)).client).toBe(first.client);
 });
+
+test.each([0, 10_000, 600_000])(
+  'the pool closes its connections after two idle minutes, with an idle timeout of %d ms',
+  async (idleTimeout) => {
+    const pool = poolOf(3, idleTimeout);
+    const use = async (count: number) => {
+      const connections = await Promise.all(Array.from({ length: count }, () => pool.connect(20_000)));
+      for (const connection of connections) connection.release();
+    };
+    const open = () => made.filter(({ isEnded }) => !isEnded).length;
+    await use(3);
+    await elapse(110_000);
+    await use(1);
+    await elapse(110_000);
+    expect([made.length, open() > 0]).toEqual([3, true]);
+    await elapse(20_000);
+    expect(open()).toBe(0);
+    await use(3);
+    expect([open(), unheard]).toEqual([3, []]);
+  },
+);
 
 test('an exhausted pool is distinguished from an unresponsive server', async () => {
   const pool = poolOf(2);

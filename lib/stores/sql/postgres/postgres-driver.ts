@@ -68,6 +68,8 @@ interface Pg extends Pick<PoolInternals, 'Client'> {
 
 /** The default of pg's `idleTimeoutMillis`. */
 const DEFAULT_IDLE_TIMEOUT_MS = 10_000;
+/** Below the 4 minutes after which a NAT gateway may forget a connection. Keep-alives do not pass a sidecar. */
+const MAX_IDLE_MS = 120_000;
 
 const installed = optionalPackage(
   'pg',
@@ -155,7 +157,20 @@ function createPool(
   const pool = new classes.Pool({ ...poolOptions, Client: TimedClient });
   const { idleTimeoutMillis = DEFAULT_IDLE_TIMEOUT_MS } = poolOptions;
   if (idleTimeoutMillis) unrefWhenIdle(pool, Number(idleTimeoutMillis));
+  closeWhenIdle(pool);
   return pool;
+}
+
+/** Closes the connections of a pool that is no longer used, including the one that `min` keeps open. */
+function closeWhenIdle(pool: CallbackPool): void {
+  const close = (): void => {
+    for (let left = pool.idleCount; left > 0; left -= 1) pool.connect((_, client) => client?.release(true));
+  };
+  let timer: Timer | undefined;
+  pool.on('release', () => {
+    timer?.cancel();
+    timer = systemClock.after(MAX_IDLE_MS, close);
+  });
 }
 
 /**

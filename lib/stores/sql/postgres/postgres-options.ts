@@ -111,8 +111,8 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
   const poolSize = poolSizeOf({ pool, config, maxConnections }, 'max', callSite);
   const limits = {
     max: poolSize,
-    // One connection stays open, because a busy process may not manage a login in time: it takes several turns of the
-    // event loop, and SCRAM queues on libuv's thread pool.
+    // One connection stays open longer, because a busy process may not manage a login in time: it takes several turns
+    // of the event loop, and SCRAM queues on libuv's thread pool.
     min: 1,
     // Slightly longer than the caller's timeout. Without it, pg would wait forever for an unresponsive server.
     connectionTimeoutMillis: settings.connectTimeout + 100,
