@@ -35,6 +35,31 @@ it('reports a wait spent behind local callers as contended, even while a request
   await expect(waiting).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
 });
 
+it('does not take a long wait for another process for a slow store', async () => {
+  process = new TestEngine(distant());
+  const rival = new TestEngine(process.store);
+  const held = await rival.acquire('k');
+  setTimeout(() => void held.release(), 1_000);
+  const holding = await process.acquire('k', { handOff: false });
+  setTimeout(() => void holding.release(), 80);
+  await expect(process.acquire('k', { wait: 100 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+  await rival.close();
+});
+
+it('reports an outage if the store has been silent for 250 ms, however long the key was taken before', async () => {
+  const store = memoryStore();
+  process = new TestEngine(store);
+  const holding = await process.acquire('k', { handOff: false });
+  store.acquire = () => elapse(1_000).then(() => Promise.reject(new Error('timeout')));
+  setTimeout(() => void holding.release(), 4_700);
+  await expect(process.acquire('k', { wait: 5_000 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+});
+
+it('reports an outage for a short wait without any sign of a holder', async () => {
+  process = new TestEngine(distant());
+  await expect(process.acquire('k', { wait: 20 })).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+});
+
 it.each([
   { permits: 'stay taken', heldFor: 60_000 },
   { permits: 'become free', heldFor: 1_500 },

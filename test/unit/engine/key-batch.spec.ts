@@ -93,6 +93,10 @@ describe('a call that gets its first key just before its wait ends', () => {
     expect(await call(wait, 300)).toMatchObject({ error: expect.any(Error), settledAt: wait - 5 + extraTime });
   });
 
+  it('is refused because of the first key, if the request for the next is recent', async () => {
+    expect(await call(1_000, 300)).toMatchObject({ error: { code: 'LOCK_CONTENDED', key: 'a' } });
+  });
+
   it('gets no extra time, and frees the first key, if the next is known to be taken', async () => {
     await fleet.occupy('b', 5_000);
     expect(await call(1_000, 1)).toMatchObject({ error: { code: 'LOCK_CONTENDED' }, settledAt: 1_000 });
