@@ -47,12 +47,16 @@ export class KeyHistory {
    * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
    * and the store is neither silent nor slower than the wait.
    *
-   * @param sentAt the time at which the waiter's request was sent, if it has one
+   * @param requests all requests for the key. An earlier one without a reply shows a silence longer than the wait
    */
-  explain(waiter: Waiter, sentAt = Infinity): Refusal {
+  explain(waiter: Waiter, requests: readonly { readonly acquirer: Acquirer }[]): Refusal {
     const { enqueuedAt, request } = waiter;
     const now = this.clock.now();
-    const silentFor = now - Math.max(enqueuedAt, this.#lastGrant.at, Math.min(this.#takenUntil, sentAt));
+    let silentSince = Math.max(enqueuedAt, this.#takenUntil);
+    for (const { acquirer } of requests) {
+      if (acquirer.status === undefined) silentSince = Math.min(silentSince, acquirer.updatedAt);
+    }
+    const silentFor = now - Math.max(silentSince, this.#lastGrant.at);
     if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
     const key = this.contendedKeyOf(waiter);
     if (key !== undefined && this.#lastGrant.latency < request.wait)

@@ -127,7 +127,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   }
 
   diagnose(waiter: Waiter): Refusal {
-    return this.#obstacle(waiter) ?? this.#history.explain(waiter, this.#requestOf(waiter)?.acquirer.updatedAt);
+    return this.#obstacle(waiter) ?? this.#history.explain(waiter, this.#requests);
   }
 
   refuse(waiter: Waiter, refusal: Refusal): void {

@@ -178,6 +178,21 @@ it('reports an outage to single attempts beside a local holder of permits', asyn
   expect(await overload(400, options, 0)).toEqual(new Set(['LOCK_UNAVAILABLE']));
 });
 
+it('reports an outage to short waits while the local holders of permits finish one by one', async () => {
+  const store = memoryStore();
+  const options = { mode: modeOf(5), wait: 200, handOff: false };
+  process = new TestEngine(store);
+  for (let holder = 0; holder < 5; holder += 1) {
+    const hold = await process.acquire('k', options);
+    setTimeout(() => void hold.release(), holder * 300);
+  }
+  store.acquire = () => elapse(2_000).then(() => Promise.reject(new Error('timeout')));
+  const early = overload(100, options, 0);
+  await elapse(100);
+  expect(await overload(1_200, options, 0)).toEqual(new Set(['LOCK_UNAVAILABLE']));
+  await early;
+});
+
 describe('a stall of the event loop', () => {
   it(
     'that the refusal of many waiters causes is not reported as an outage',
