@@ -50,7 +50,7 @@ export class KeyHistory {
    * @param requests all requests for the key. An earlier one without a reply shows a silence longer than the wait
    */
   explain(waiter: Waiter, requests: readonly { readonly acquirer: Acquirer }[]): Refusal {
-    const { enqueuedAt, request } = waiter;
+    const { enqueuedAt, caller } = waiter;
     const now = this.clock.now();
     let silentSince = Math.max(enqueuedAt, this.#takenUntil);
     for (const { acquirer } of requests) {
@@ -59,8 +59,9 @@ export class KeyHistory {
     const silentFor = now - Math.max(silentSince, this.#lastGrant.at);
     if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
     const key = this.contendedKeyOf(waiter);
-    if (key !== undefined && this.#lastGrant.latency < request.wait)
-      return { kind: 'contended', key, holder: undefined };
+    // Not compared with `wait`, because a stall of the event loop prolongs both the grant and the wait.
+    const isSlow = this.#lastGrant.latency >= caller.waited;
+    if (key !== undefined && !isSlow) return { kind: 'contended', key, holder: undefined };
     return { kind: 'unavailable', cause: this.#failure, silentFor: now - enqueuedAt };
   }
 }

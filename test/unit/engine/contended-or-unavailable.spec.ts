@@ -4,6 +4,7 @@ import type { Hold } from '../../../lib/core/engine/hold.js';
 import type { LockRequest } from '../../../lib/core/engine/lock-request.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { codeOf } from '../../support/failure.js';
+import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { block, elapse, nextTurn } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
@@ -213,6 +214,17 @@ describe('a stall of the event loop', () => {
       expect(new Set((await Promise.all(outcomes)).filter(Boolean))).toEqual(new Set(['LOCK_CONTENDED']));
     }),
   );
+
+  it('that delays a grant does not make the store count as slow', async () => {
+    const fleet = new VirtualFleet();
+    process = new TestEngine(fleet.remoteStore({ acquireDelay: 50 }), fleet.clock);
+    void process.acquire('k', { handOff: false }).then((hold) => hold.release());
+    const waiting = fleet.track(process.acquire('k', { wait: 80 }));
+    await fleet.clock.advance(45);
+    fleet.block(600);
+    await fleet.clock.advance(100);
+    expect(waiting.error).toMatchObject({ code: 'LOCK_CONTENDED' });
+  });
 
   it.each([
     { store: 'a healthy store', latency: 40, code: 'LOCK_CONTENDED' },
