@@ -52,6 +52,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
   '// src/': 'test/package/scaffold.redis.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
+  tsRestHandler: 'test/e2e/decorator.contracts.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/integration/docs/jobs.spec.ts',
   standardwebhooks: 'test/integration/docs/redis.webhooks.spec.ts',
