@@ -227,7 +227,15 @@ function singleAttemptTime({ calls, world }: Records, call: Call): number {
     if (other.keys.length > 1) return other.calledAt < call.waitEndedAt;
     return other.holder === undefined && other.waitEndedAt < call.waitEndedAt;
   });
-  return (call.keys.length + gaveUp.length) * timeout;
+  // Behind requests for all remaining permits, its own is sent only if a local holder ends before their replies.
+  const isBehindRequests = calls.some(
+    (other) =>
+      areLocalRivals(other, call) &&
+      !isExclusive(other) &&
+      other.calledAt <= call.calledAt &&
+      other.waitEndedAt > call.calledAt,
+  );
+  return (call.keys.length + gaveUp.length + (isBehindRequests ? 1 : 0)) * timeout;
 }
 
 /** Returns the period in which a call waits for or keeps its keys. */
