@@ -10,8 +10,10 @@ import type { Refusal, Waiter } from './waiter.js';
 export class KeyHistory {
   /** The last time at which the key was known to be taken. */
   #takenUntil = -Infinity;
-  /** The time of the store's latest grant, and how long after its request that came, in ms. */
-  #lastGrant = { at: -Infinity, latency: 0 };
+  /** The time of the store's latest grant. */
+  #grantedAt = -Infinity;
+  /** The time from the request to that grant, in ms. */
+  #grantLatency = 0;
   /** The error with which the last acquirer has ended. */
   #failure: unknown;
 
@@ -31,11 +33,11 @@ export class KeyHistory {
   }
 
   noteGrant(acquirer: Acquirer): void {
-    const at = this.clock.now();
     this.noteEnd(acquirer);
     this.#failure = undefined;
+    this.#grantedAt = this.clock.now();
     // A request that had a status was waiting for a holder or for a retry, so its duration says nothing of the store.
-    this.#lastGrant = { at, latency: acquirer.status === undefined ? at - acquirer.updatedAt : 0 };
+    this.#grantLatency = acquirer.status === undefined ? this.#grantedAt - acquirer.updatedAt : 0;
   }
 
   /** Returns the last key of the waiter's call that was known to be taken while the call waited for it. */
@@ -56,11 +58,11 @@ export class KeyHistory {
     for (const { acquirer } of requests) {
       if (acquirer.status === undefined) silentSince = Math.min(silentSince, acquirer.updatedAt);
     }
-    const silentFor = now - Math.max(silentSince, this.#lastGrant.at);
+    const silentFor = now - Math.max(silentSince, this.#grantedAt);
     if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
     const key = this.contendedKeyOf(waiter);
     // Not compared with `wait`, because a stall of the event loop prolongs both the grant and the wait.
-    const isSlow = this.#lastGrant.latency >= caller.waited;
+    const isSlow = this.#grantLatency >= caller.waited;
     if (key !== undefined && !isSlow) return { kind: 'contended', key, holder: undefined };
     return { kind: 'unavailable', cause: this.#failure, silentFor: now - enqueuedAt };
   }
