@@ -297,6 +297,8 @@ function mayBeFull(call: Call, neighbours: readonly Call[]): boolean {
   const wait = { from: call.calledAt, to: call.waitEndedAt };
   const holders = neighbours.filter((other) => mayHold(other, wait));
   if (holders.some(({ waitEndedAt }) => waitEndedAt >= wait.from)) return true;
+  // A reentrant holder keeps the key in the mode of its ancestor.
+  if (holders.some((holder) => mayReenter(holder))) return true;
   // It does not overtake a waiter for whom there is no room either.
   const waiters = neighbours.filter((other) => overlap(demandOf(other), wait) && !holders.includes(other));
   return [call, ...waiters].some((waiter) => exceedLimit([waiter, ...holders]));
