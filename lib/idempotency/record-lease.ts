@@ -5,7 +5,7 @@ import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
-/** No store refuses shorter content for its size, so that never gets the substitute. */
+/** The length from which a store may refuse content for its size. Shorter content never gets the substitute. */
 const LARGE_CONTENT_LENGTH = 64_000;
 /** The number of consecutive refusals after which the substitute is written. */
 const MAX_REFUSALS = 5;

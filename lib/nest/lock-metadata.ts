@@ -73,14 +73,20 @@ export function generatedHandlers(prototype: object | null, name: string | symbo
   if (owner === null) return [];
   const typesOf = (method: string | symbol): unknown => Reflect.getOwnMetadata('design:paramtypes', owner, method);
   const types = typesOf(name);
-  const handlerAt = (key: string | symbol): object[] => {
-    const method: unknown = Reflect.getOwnPropertyDescriptor(owner, key)?.value;
-    return typeof method === 'function' && transportsOf(method).length > 0 ? [method] : [];
-  };
-  // Generated routes share that array with each other too. A router is no handler itself, and precedes its routes.
-  if (types === undefined || handlerAt(name).length > 0) return [];
+  const valueOf = (key: string | symbol): unknown => Reflect.getOwnPropertyDescriptor(owner, key)?.value;
+  // Generated routes also share that array with each other. Their source differs in two ways: it is not a handler
+  // itself, and it was defined before them.
+  if (types === undefined || isHandler(valueOf(name))) return [];
   const keys = Reflect.ownKeys(owner);
-  return keys.slice(keys.indexOf(name) + 1).flatMap((other) => (typesOf(other) === types ? handlerAt(other) : []));
+  const laterKeys = keys.slice(keys.indexOf(name) + 1);
+  return laterKeys
+    .filter((key) => typesOf(key) === types)
+    .map(valueOf)
+    .filter(isHandler);
+}
+
+function isHandler(value: unknown): value is object {
+  return typeof value === 'function' && transportsOf(value).length > 0;
 }
 
 /** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */

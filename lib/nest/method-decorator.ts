@@ -68,7 +68,7 @@ export function refuseContractHandler(prototype: object | null, name: string, me
   if (!isContractHandler(method) && generatedHandlers(prototype, name).length === 0) return;
   throw optionError(
     callSite,
-    'a handler or a router, as of ts-rest or oRPC, returns before its work has started. Move the decorator to the service method that does the work',
+    'with a decorator such as @TsRestHandler() of ts-rest or @Implement() of oRPC, the method returns before its work has started. Move the decorator to the service method that does the work',
   );
 }
 

@@ -15,8 +15,8 @@ export class AsyncContext<T> {
 }
 
 /**
- * The async context in which the library was loaded, which belongs to no request. It stays usable when it is marked as
- * destroyed, and `jest --detectOpenHandles` would otherwise report it.
+ * The async context in which the library was loaded, which belongs to no request. It is marked as destroyed, so that
+ * `jest --detectOpenHandles` does not report it. It stays usable.
  */
 const background = new AsyncResource('DistributedLockBackground').emitDestroy();
 

@@ -36,7 +36,7 @@ export class KeyHistory {
     this.noteEnd(acquirer);
     this.#failure = undefined;
     this.#grantedAt = this.clock.now();
-    // A request that had a status was waiting for a holder or for a retry, so its duration says nothing of the store.
+    // A request that had a status was waiting for a holder or for a retry, so its duration is not a latency.
     this.#grantLatency = acquirer.status === undefined ? this.#grantedAt - acquirer.updatedAt : 0;
   }
 
@@ -49,7 +49,7 @@ export class KeyHistory {
    * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
    * and the store is neither silent nor slower than the wait.
    *
-   * @param requests all requests for the key. An earlier one without a reply shows a silence longer than the wait
+   * @param requests all requests for the key. Silence counts from the oldest that has no reply, even before this wait
    */
   explain(waiter: Waiter, requests: readonly { readonly acquirer: Acquirer }[]): Refusal {
     const { enqueuedAt, caller } = waiter;

@@ -401,8 +401,8 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (this.#barrier?.isExclusive !== false || this.#requestOf(waiter) !== undefined) return false;
     // This process holds all permits.
     if (this.#requestsOfMode(this.#barrier).length === 0) return true;
-    // Earlier callers have requested the other permits. A single attempt waits only for a sign that the store is up: on
-    // a busy semaphore, some request is always in flight.
+    // Earlier callers have requested the other permits. A single attempt cannot wait for all replies, because a busy
+    // semaphore always has a request in flight. One grant since its arrival rules out an outage.
     if (!waiter.isSingleAttempt || this.#acquirerOf(waiter) !== undefined) return false;
     return this.leases.some(({ grantedAt }) => grantedAt >= waiter.enqueuedAt);
   }

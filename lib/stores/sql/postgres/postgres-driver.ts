@@ -68,7 +68,10 @@ interface Pg extends Pick<PoolInternals, 'Client'> {
 
 /** The default of pg's `idleTimeoutMillis`. */
 const DEFAULT_IDLE_TIMEOUT_MS = 10_000;
-/** Below the 4 minutes after which a NAT gateway may forget a connection. Keep-alives do not pass a sidecar. */
+/**
+ * The idle time after which a pool closes its connections. A NAT gateway may forget one after 4 minutes, and a proxy in
+ * between does not forward TCP keep-alives.
+ */
 const MAX_IDLE_MS = 120_000;
 
 const installed = optionalPackage(
@@ -164,6 +167,7 @@ function createPool(
 /** Closes the connections of a pool that is no longer used, including the one that `min` keeps open. */
 function closeWhenIdle(pool: CallbackPool): void {
   const close = (): void => {
+    // pg has no method that closes an idle client, so each is checked out and destroyed.
     for (let left = pool.idleCount; left > 0; left -= 1) pool.connect((_, client) => client?.release(true));
   };
   let timer: Timer | undefined;

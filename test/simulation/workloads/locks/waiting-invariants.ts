@@ -271,7 +271,7 @@ function hasEvidenceOfContention({ calls, world }: Records, call: Call): boolean
   const { keys, options, process, calledAt, waitEndedAt: to } = call;
   // An outage comes to light at the latest when the next poll times out.
   let from = to - MAX_POLL_INTERVAL_MS - keys.length * world.environment.timeout;
-  // A wait that ends before the first reply for a further key is contended if half of it was.
+  // If the wait ends before the first reply for a further key, the evidence is that of an earlier key.
   if (keys.length > 1) from -= (to - calledAt) / 2;
   if (process.host.wasPaused(from, to)) return true;
 
