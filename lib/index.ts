@@ -2,7 +2,7 @@
 export { LOCK_MODULE_OPTIONS, LockModule } from './lock.module.js';
 export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.js';
 export type { Clock, LockStore, StoreGuarantees } from './core/contract/index.js';
-export type { LockTelemetry } from './core/engine/lock-telemetry.js';
+export type { LockTelemetry } from './core/engine/reporting/lock-telemetry.js';
 
 // Decorators
 export {
@@ -17,8 +17,13 @@ export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 // The service
 export { LockService } from './lock.service.js';
 export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock-standalone.js';
-export type { Lock, LockBody, LockJson } from './core/engine/lock.js';
-export type { LockEventListener, LockEventName, LockEvents, LockEventSubject } from './core/engine/lock-events.js';
+export type { Lock, LockBody, LockJson } from './core/engine/holding/lock.js';
+export type {
+  LockEventListener,
+  LockEventName,
+  LockEvents,
+  LockEventSubject,
+} from './core/engine/reporting/lock-events.js';
 export { lockKey, type KeyValue } from './core/keys/index.js';
 export type { AcquireOptions, ContendedInfo, Duration, LockOptions, OnContended } from './core/options/index.js';
 export type { ListOptions, LockHolder, LockInspection } from './core/runtime/inspection.js';

@@ -1,8 +1,8 @@
 import { Injectable } from '@nestjs/common';
 import type { StoreGuarantees } from './core/contract/index.js';
-import { checkListener, type LockEventListener, type LockEventName } from './core/engine/lock-events.js';
+import type { Lock, LockBody } from './core/engine/holding/lock.js';
 import type { LockCall } from './core/engine/lock-request.js';
-import type { Lock, LockBody } from './core/engine/lock.js';
+import { checkListener, type LockEventListener, type LockEventName } from './core/engine/reporting/lock-events.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
 import { checkKey } from './core/keys/index.js';

@@ -1,6 +1,6 @@
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
+import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/backend/open-stores.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
-import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/open-stores.js';
 import {
   hasMethod,
   isObject,

@@ -1,10 +1,10 @@
 import { Logger } from '@nestjs/common';
 import type { RecordStore } from '../core/contract/index.js';
-import { Cleaner, type Cleanable } from '../core/engine/cleaner.js';
+import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
+import { describeStore, NamedStore } from '../core/engine/backend/named-store.js';
+import { openStores } from '../core/engine/backend/open-stores.js';
+import { ownerToken } from '../core/engine/backend/owner-token.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
-import { describeStore, NamedStore } from '../core/engine/named-store.js';
-import { openStores } from '../core/engine/open-stores.js';
-import { ownerToken } from '../core/engine/owner-token.js';
 import { detailOf, LockShutdownError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { startupLog } from '../nest/event-reporting.js';

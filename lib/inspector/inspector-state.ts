@@ -1,7 +1,7 @@
 // The JSON that the page receives on each refresh.
 import { createHmac, randomBytes } from 'node:crypto';
 import { modeOf, type LockMode } from '../core/contract/index.js';
-import type { StoreName } from '../core/engine/lock-telemetry.js';
+import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import type { LockHolder, LockInspection } from '../core/runtime/inspection.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import type { StoreName } from '../core/engine/lock-telemetry.js';
+import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
 import type { InspectorGuard } from './inspector-options.js';
 import {

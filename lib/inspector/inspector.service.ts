@@ -1,5 +1,5 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
-import type { StoreName } from '../core/engine/lock-telemetry.js';
+import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import type { LockInspection } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';

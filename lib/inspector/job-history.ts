@@ -1,5 +1,5 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
-import type { LockEvents } from '../core/engine/lock-events.js';
+import type { LockEvents } from '../core/engine/reporting/lock-events.js';
 import type { Job } from '../core/jobs/job.js';
 import { LockService } from '../lock.service.js';
 import { JobRegistry } from '../nest/discovery/jobs.module.js';

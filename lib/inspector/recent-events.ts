@@ -1,5 +1,5 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
-import type { LockEventSubject } from '../core/engine/lock-events.js';
+import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
 import { LockService } from '../lock.service.js';
 import { JobRegistry } from '../nest/discovery/jobs.module.js';
 import { RunOnce } from '../nest/run-once.js';

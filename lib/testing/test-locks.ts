@@ -8,8 +8,8 @@ import {
   type StoreHold,
   type TransferRequest,
 } from '../core/contract/index.js';
-import { fencingToken } from '../core/engine/hand-off.js';
-import { ownerToken } from '../core/engine/owner-token.js';
+import { ownerToken } from '../core/engine/backend/owner-token.js';
+import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { checkKey } from '../core/keys/index.js';
 import { isObject, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import { DatabaseSync } from '@photostructure/sqlite';
 import fc from 'fast-check';
 import { inspect } from 'node:util';
-import { encodeHandle } from '../../lib/core/engine/transfer.js';
+import { encodeHandle } from '../../lib/core/engine/holding/transfer.js';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import {
   DistributedLock,

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import type { Hold } from '../../lib/core/engine/hold.js';
+import type { Hold } from '../../lib/core/engine/holding/hold.js';
 import { LockErrorCode } from '../../lib/core/errors/index.js';
 import type { FenceClient } from '../../lib/fencing/redis-fence.js';
 import { fencedKey } from '../../lib/fencing/index.js';

@@ -4,7 +4,7 @@ import { createServer, type AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
-import { ownerToken } from '../../lib/core/engine/owner-token.js';
+import { ownerToken } from '../../lib/core/engine/backend/owner-token.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../support/compiled.js';

@@ -1,9 +1,9 @@
 import type { Clock, LockStore } from '../../lib/core/contract/index.js';
-import { DEFAULT_HAND_OFF } from '../../lib/core/engine/hand-off.js';
-import type { Hold } from '../../lib/core/engine/hold.js';
-import type { KeyQueue } from '../../lib/core/engine/key-queue.js';
+import { DEFAULT_HAND_OFF } from '../../lib/core/engine/holding/hand-off.js';
+import type { Hold } from '../../lib/core/engine/holding/hold.js';
 import { LockEngine } from '../../lib/core/engine/lock-engine.js';
 import type { LockRequest } from '../../lib/core/engine/lock-request.js';
+import type { KeyQueue } from '../../lib/core/engine/waiting/key-queue.js';
 
 /** What a call asks for unless a test says otherwise. Times in ms. */
 export const REQUEST = {

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
-import { LockHandle } from '../../lib/core/engine/lock.js';
+import { LockHandle } from '../../lib/core/engine/holding/lock.js';
 import { LOCK_OPTION_NAMES } from '../../lib/core/options/index.js';
 import { LockErrorCode, LockService } from '../../lib/index.js';
 import { documentedStores } from '../../tools/site/documented-stores.mjs';

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { EngineContext } from './engine-context.js';
-import type { LockEventName, LockEvents } from './lock-events.js';
+import type { LockEventName, LockEvents } from './reporting/lock-events.js';
 
 /** The state of one call that spans all of its keys. Must be created in the async context of that call. */
 export class Caller {

@@ -2,10 +2,10 @@ import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
 import { isRetryable, LockShutdownError, LockUnavailableError } from '../errors/index.js';
-import type { Backend } from './backend.js';
+import type { Backend } from './backend/backend.js';
+import { ownerToken } from './backend/owner-token.js';
+import { checkAcquired, checkedInspect } from './backend/reply-validation.js';
 import type { EngineContext } from './engine-context.js';
-import { ownerToken } from './owner-token.js';
-import { checkAcquired, checkedInspect } from './reply-validation.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 

@@ -22,28 +22,33 @@ import {
   LockUnavailableError,
 } from '../errors/index.js';
 import { optionError } from '../options/index.js';
-import { Backend } from './backend.js';
-import { CallChain } from './call-chain.js';
+import { Backend } from './backend/backend.js';
+import { Cleaner } from './backend/cleaner.js';
+import { openStores, type StartupWait } from './backend/open-stores.js';
+import { ownerToken } from './backend/owner-token.js';
+import { checkedInspect, checkReleased } from './backend/reply-validation.js';
 import { Caller } from './caller.js';
 import { Claims } from './claims.js';
-import { Cleaner } from './cleaner.js';
 import type { EngineContext } from './engine-context.js';
 import { GracePeriod, type Activity } from './grace-period.js';
-import type { HandOffLimits } from './hand-off.js';
-import { HoldSet } from './hold-set.js';
-import type { Hold } from './hold.js';
-import { KeyQueue } from './key-queue.js';
-import { Lease } from './lease.js';
-import { about, LockEventHub, type LockEventListener, type LockEventName } from './lock-events.js';
+import { CallChain } from './holding/call-chain.js';
+import type { HandOffLimits } from './holding/hand-off.js';
+import { HoldSet } from './holding/hold-set.js';
+import type { Hold } from './holding/hold.js';
+import { Lease } from './holding/lease.js';
+import { LockHandle, type Lock, type LockBody } from './holding/lock.js';
+import { requireTransfer, transfer } from './holding/transfer.js';
+import { Watchdog } from './holding/watchdog.js';
 import { limitOf, type BodyCall, type LockCall, type LockRequest } from './lock-request.js';
-import { guardedTracer, type LockTelemetrySource, type LockTracer, type StoreName } from './lock-telemetry.js';
-import { LockHandle, type Lock, type LockBody } from './lock.js';
-import { openStores, type StartupWait } from './open-stores.js';
-import { ownerToken } from './owner-token.js';
-import { checkedInspect, checkReleased } from './reply-validation.js';
-import { requireTransfer, transfer } from './transfer.js';
-import { KeyBatch, Waiter } from './waiter.js';
-import { Watchdog } from './watchdog.js';
+import { about, LockEventHub, type LockEventListener, type LockEventName } from './reporting/lock-events.js';
+import {
+  guardedTracer,
+  type LockTelemetrySource,
+  type LockTracer,
+  type StoreName,
+} from './reporting/lock-telemetry.js';
+import { KeyQueue } from './waiting/key-queue.js';
+import { KeyBatch, Waiter } from './waiting/waiter.js';
 
 interface EngineOptions {
   /** At least one store, by name. */

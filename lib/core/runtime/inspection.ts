@@ -1,6 +1,6 @@
 import type { ListRequest, StoreHolder, StoreInspection } from '../contract/index.js';
-import type { Backend } from '../engine/backend.js';
-import { fencingToken } from '../engine/hand-off.js';
+import type { Backend } from '../engine/backend/backend.js';
+import { fencingToken } from '../engine/holding/hand-off.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import { CLAIM_PREFIX } from '../jobs/tick.js';
 import { readOptions, rules, type RulesFor } from '../options/index.js';

@@ -1,5 +1,5 @@
-import type { Backend } from '../engine/backend.js';
-import type { LockEvents, LockEventSubject } from '../engine/lock-events.js';
+import type { Backend } from '../engine/backend/backend.js';
+import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
 import type { JobSettings } from '../jobs/job.js';
 import { claimKey, type Tick } from '../jobs/tick.js';
 import { UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';

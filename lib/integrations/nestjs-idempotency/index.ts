@@ -1,8 +1,8 @@
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
-import { NamedStore } from '../../core/engine/named-store.js';
-import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/open-stores.js';
-import { ownerToken } from '../../core/engine/owner-token.js';
+import { NamedStore } from '../../core/engine/backend/named-store.js';
+import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/backend/open-stores.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { checkLength } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 import { startupLog } from '../../nest/event-reporting.js';

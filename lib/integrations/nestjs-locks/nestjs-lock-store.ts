@@ -1,9 +1,9 @@
 import { hostname } from 'node:os';
 import { Logger } from '@nestjs/common';
 import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
-import type { Hold } from '../../core/engine/hold.js';
+import { DEFAULT_STARTUP_TIMEOUT } from '../../core/engine/backend/open-stores.js';
+import type { Hold } from '../../core/engine/holding/hold.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
-import { DEFAULT_STARTUP_TIMEOUT } from '../../core/engine/open-stores.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';

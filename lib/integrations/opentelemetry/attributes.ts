@@ -1,5 +1,5 @@
 import type { Attributes } from '@opentelemetry/api';
-import type { LockTelemetrySource, TracedLock } from '../../core/engine/lock-telemetry.js';
+import type { LockTelemetrySource, TracedLock } from '../../core/engine/reporting/lock-telemetry.js';
 
 /** The attribute names of metrics and spans. Keys are never exported: they may be private and have high cardinality. */
 export const ATTRIBUTE = {

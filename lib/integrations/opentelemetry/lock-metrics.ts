@@ -5,7 +5,7 @@ import type {
   LockTracer,
   TracedLock,
   WaitTrace,
-} from '../../core/engine/lock-telemetry.js';
+} from '../../core/engine/reporting/lock-telemetry.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
 
 /** The definition of an instrument, used both to create it and to check the documentation. */

@@ -1,5 +1,5 @@
 import type { Attributes, Context, Span, Tracer } from '@opentelemetry/api';
-import type { HoldTrace, LockTracer, TracedLock, WaitTrace } from '../../core/engine/lock-telemetry.js';
+import type { HoldTrace, LockTracer, TracedLock, WaitTrace } from '../../core/engine/reporting/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
 

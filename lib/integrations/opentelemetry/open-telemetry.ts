@@ -1,5 +1,5 @@
 import type { Meter, Tracer } from '@opentelemetry/api';
-import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/lock-telemetry.js';
+import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/engine/reporting/lock-telemetry.js';
 import { loadPackage, optionalPackage } from '../../core/load-package.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { describeLocks } from './attributes.js';

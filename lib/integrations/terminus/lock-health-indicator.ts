@@ -1,6 +1,6 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import { bounded } from '../../core/deadline.js';
-import type { StoreName } from '../../core/engine/lock-telemetry.js';
+import type { StoreName } from '../../core/engine/reporting/lock-telemetry.js';
 import { codeOf, detailOf } from '../../core/errors/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from '../../core/options/index.js';
 import { LockService } from '../../lock.service.js';

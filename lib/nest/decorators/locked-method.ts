@@ -2,7 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { Stream } from 'node:stream';
 import type { ExecutionContext } from '@nestjs/common';
 import { EMPTY, isObservable, Observable, of, Subscription, takeWhile, type Subscriber } from 'rxjs';
-import type { Lock, LockBody } from '../../core/engine/lock.js';
+import type { Lock, LockBody } from '../../core/engine/holding/lock.js';
 import type { ResolveKeys } from '../../core/keys/index.js';
 import { optionError, type ContendedInfo, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';

@@ -1,4 +1,4 @@
-import type { LockBody } from '../../core/engine/lock.js';
+import type { LockBody } from '../../core/engine/holding/lock.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { attempt } from '../../utils/attempt.js';
 import { lockIdsOf } from '../lock-metadata.js';

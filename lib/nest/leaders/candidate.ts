@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
+import type { Lock } from '../../core/engine/holding/lock.js';
 import type { LockEngine } from '../../core/engine/lock-engine.js';
-import type { Lock } from '../../core/engine/lock.js';
 import { LockLostError, LockShutdownError } from '../../core/errors/index.js';
 import { Campaign } from '../../core/runtime/campaign.js';
 import { onAbort } from '../../utils/cancellation.js';

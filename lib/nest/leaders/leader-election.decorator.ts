@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import type { Lock } from '../../core/engine/lock.js';
+import type { Lock } from '../../core/engine/holding/lock.js';
 import { checkKey } from '../../core/keys/index.js';
 import { readOptions, rules, type Duration, type RulesFor } from '../../core/options/index.js';
 

@@ -7,7 +7,7 @@ import {
   type LockStore,
   type StoreHold,
 } from '../../core/contract/index.js';
-import { ownerToken } from '../../core/engine/owner-token.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import type { StoreConformance } from './conformance-options.js';
 import { EngineProcess, LONG_TTL_MS, type ProcessOptions } from './engine-process.js';
 

@@ -1,11 +1,11 @@
 import type { LockStore } from '../../core/contract/index.js';
-import type { Backend } from '../../core/engine/backend.js';
-import { DEFAULT_HAND_OFF } from '../../core/engine/hand-off.js';
-import type { Hold } from '../../core/engine/hold.js';
+import type { Backend } from '../../core/engine/backend/backend.js';
+import { DEFAULT_HAND_OFF } from '../../core/engine/holding/hand-off.js';
+import type { Hold } from '../../core/engine/holding/hold.js';
+import type { Lock } from '../../core/engine/holding/lock.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
-import type { LockEvents } from '../../core/engine/lock-events.js';
 import type { BodyCall, LockRequest } from '../../core/engine/lock-request.js';
-import type { Lock } from '../../core/engine/lock.js';
+import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
 
 /** Longer than any test. */
 export const LONG_TTL_MS = 120_000;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode, type StoreHold } from '../../core/contract/index.js';
-import { ownerToken } from '../../core/engine/owner-token.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 

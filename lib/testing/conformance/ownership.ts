@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { ownerToken } from '../../core/engine/owner-token.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { assertHolder } from './assertions.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 

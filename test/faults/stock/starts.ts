@@ -2,8 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../../../lib/core/contract/index.js';
-import { NamedStore } from '../../../lib/core/engine/named-store.js';
-import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../../lib/core/engine/open-stores.js';
+import { NamedStore } from '../../../lib/core/engine/backend/named-store.js';
+import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../../lib/core/engine/backend/open-stores.js';
 import type { RecordStore } from '../../../lib/idempotency/index.js';
 import { createLockService, type StandaloneLockService } from '../../../lib/index.js';
 import { until } from '../../support/time.js';

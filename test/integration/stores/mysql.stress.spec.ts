@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
 import { modeOf } from '../../../lib/core/contract/index.js';
-import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
 import { keyHash } from '../../../lib/sql/key-hash.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';

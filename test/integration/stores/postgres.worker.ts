@@ -1,7 +1,7 @@
 // One process of a fleet: runs its parent's commands on its own engine. See postgres-fleet.ts.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
-import type { Hold } from '../../../lib/core/engine/hold.js';
+import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/holding/hand-off.js';
+import type { Hold } from '../../../lib/core/engine/holding/hold.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';

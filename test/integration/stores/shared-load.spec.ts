@@ -11,9 +11,9 @@ import {
   type LockStore,
   type StoreHold,
 } from '../../../lib/core/contract/index.js';
-import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/hand-off.js';
+import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/holding/hand-off.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
 import { LockStoreError } from '../../../lib/core/errors/index.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { modeOf, type LockStore, type RecordStore } from '../../../lib/core/contract/index.js';
 import { within } from '../../../lib/core/deadline.js';
-import { ownerToken } from '../../../lib/core/engine/owner-token.js';
+import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
 import { detailOf } from '../../../lib/core/errors/index.js';
 import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { useCleanUps } from '../../support/clean-ups.js';

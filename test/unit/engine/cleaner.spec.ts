@@ -1,8 +1,8 @@
 import { expect, it, jest } from '@jest/globals';
 import type { LockStore, StoreGuarantees } from '../../../lib/core/contract/index.js';
-import { Backend } from '../../../lib/core/engine/backend.js';
-import { Cleaner } from '../../../lib/core/engine/cleaner.js';
-import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
+import { Backend } from '../../../lib/core/engine/backend/backend.js';
+import { Cleaner } from '../../../lib/core/engine/backend/cleaner.js';
+import { LockEventHub } from '../../../lib/core/engine/reporting/lock-events.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
-import type { HoldTrace, LockTracer } from '../../../lib/core/engine/lock-telemetry.js';
+import type { HoldTrace, LockTracer } from '../../../lib/core/engine/reporting/lock-telemetry.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, type LockStore } from '../../../lib/index.js';

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { AcquireResult, LockStore, RenewOutcome, StoreHold } from '../../../lib/core/contract/index.js';
-import type { LockEvents } from '../../../lib/core/engine/lock-events.js';
+import type { LockEvents } from '../../../lib/core/engine/reporting/lock-events.js';
 import { MemoryStore } from '../../../lib/stores/memory/memory-store.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { elapse } from '../../support/time.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
-import { LOCK_EVENT_NAMES } from '../../../lib/core/engine/lock-events.js';
+import { LOCK_EVENT_NAMES } from '../../../lib/core/engine/reporting/lock-events.js';
 import { ATTRIBUTE } from '../../../lib/integrations/opentelemetry/attributes.js';
 import { LOCK_METRICS } from '../../../lib/integrations/opentelemetry/lock-metrics.js';
 import { metricsTable, prometheusName, withMetrics } from '../../../tools/site/metrics-table.mjs';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
-import { LockEventHub } from '../../../lib/core/engine/lock-events.js';
+import { LockEventHub } from '../../../lib/core/engine/reporting/lock-events.js';
 import { LockContendedError, LockLostError, type StoreGuarantees } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';

@@ -1,4 +1,4 @@
-import { DEFAULT_HAND_OFF } from '../../../../lib/core/engine/hand-off.js';
+import { DEFAULT_HAND_OFF } from '../../../../lib/core/engine/holding/hand-off.js';
 import { isLockError, LockErrorCode } from '../../../../lib/index.js';
 import type { Environment } from '../../environment.js';
 import type { Process } from '../../model/process.js';

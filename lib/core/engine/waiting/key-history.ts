@@ -1,5 +1,5 @@
-import type { Clock } from '../contract/index.js';
-import { MAX_SILENCE_MS } from '../deadline.js';
+import type { Clock } from '../../contract/index.js';
+import { MAX_SILENCE_MS } from '../../deadline.js';
 import type { Acquirer } from './acquirer.js';
 import type { Refusal, Waiter } from './waiter.js';
 

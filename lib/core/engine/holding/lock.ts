@@ -1,5 +1,5 @@
-import type { StoreGuarantees } from '../contract/index.js';
-import type { Duration } from '../options/duration.js';
+import type { StoreGuarantees } from '../../contract/index.js';
+import type { Duration } from '../../options/duration.js';
 
 /** An acquired lock. Disposing of it with `await using` releases it. */
 export interface Lock extends AsyncDisposable {

@@ -1,7 +1,7 @@
-import { backoff } from '../../utils/backoff.js';
-import { Fifo, type Queued } from '../../utils/fifo.js';
-import { groupBy } from '../../utils/in-chunks.js';
-import type { Clock, LockStore, StoreGuarantees, Timer } from '../contract/index.js';
+import { backoff } from '../../../utils/backoff.js';
+import { Fifo, type Queued } from '../../../utils/fifo.js';
+import { groupBy } from '../../../utils/in-chunks.js';
+import type { Clock, LockStore, StoreGuarantees, Timer } from '../../contract/index.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 2_000 };
 /** An outage can leave thousands of tasks. Sent at once, they would delay live requests when the store returns. */

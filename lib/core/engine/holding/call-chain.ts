@@ -1,5 +1,5 @@
-import { AsyncContext } from '../../utils/async-context.js';
-import type { Backend } from './backend.js';
+import { AsyncContext } from '../../../utils/async-context.js';
+import type { Backend } from '../backend/backend.js';
 import type { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
 import { LockHandle, type Lock, type LockBody } from './lock.js';

@@ -1,9 +1,9 @@
-import { backoff } from '../../utils/backoff.js';
-import { onAbort } from '../../utils/cancellation.js';
-import { printable } from '../../utils/printable.js';
-import { WakeSignal } from '../../utils/wake-signal.js';
-import type { Clock, LockStore, RecordStore } from '../contract/index.js';
-import { detailOf, isRetryable } from '../errors/index.js';
+import { backoff } from '../../../utils/backoff.js';
+import { onAbort } from '../../../utils/cancellation.js';
+import { printable } from '../../../utils/printable.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
+import type { Clock, LockStore, RecordStore } from '../../contract/index.js';
+import { detailOf, isRetryable } from '../../errors/index.js';
 import type { NamedStore } from './named-store.js';
 
 /** About as long as `TypeOrmModule` and `MongooseModule` wait for their servers. */

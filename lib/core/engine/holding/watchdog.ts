@@ -1,6 +1,6 @@
-import { DueQueue } from '../../utils/due-queue.js';
-import { groupBy } from '../../utils/in-chunks.js';
-import type { Clock } from '../contract/index.js';
+import { DueQueue } from '../../../utils/due-queue.js';
+import { groupBy } from '../../../utils/in-chunks.js';
+import type { Clock } from '../../contract/index.js';
 import { Lease } from './lease.js';
 
 /** The batch size per event-loop turn, so that thousands of due leases do not block the event loop. */

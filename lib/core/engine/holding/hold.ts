@@ -1,17 +1,17 @@
-import type { Queued } from '../../utils/fifo.js';
-import type { Timer } from '../contract/index.js';
-import { LockLostError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
-import { parseDuration, type Duration } from '../options/duration.js';
-import type { Backend } from './backend.js';
-import type { Caller } from './caller.js';
-import type { EngineContext } from './engine-context.js';
-import type { Activity } from './grace-period.js';
+import type { Queued } from '../../../utils/fifo.js';
+import type { Timer } from '../../contract/index.js';
+import { LockLostError, LockOptionsError, LockShutdownError, LockUnavailableError } from '../../errors/index.js';
+import { parseDuration, type Duration } from '../../options/duration.js';
+import type { Backend } from '../backend/backend.js';
+import { ownerToken } from '../backend/owner-token.js';
+import type { Caller } from '../caller.js';
+import type { EngineContext } from '../engine-context.js';
+import type { Activity } from '../grace-period.js';
+import { limitOf, type LockRequest } from '../lock-request.js';
+import { about, type LockEventSubject } from '../reporting/lock-events.js';
+import type { HoldTrace } from '../reporting/lock-telemetry.js';
 import { fencingToken } from './hand-off.js';
 import type { Lease, LeaseListener, Renewal } from './lease.js';
-import { about, type LockEventSubject } from './lock-events.js';
-import { limitOf, type LockRequest } from './lock-request.js';
-import type { HoldTrace } from './lock-telemetry.js';
-import { ownerToken } from './owner-token.js';
 import { detachedOwner, requireTransfer, transfer } from './transfer.js';
 
 /**

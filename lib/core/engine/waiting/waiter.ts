@@ -1,16 +1,21 @@
-import { onAbort } from '../../utils/cancellation.js';
-import type { Queued } from '../../utils/fifo.js';
-import type { Timer } from '../contract/index.js';
-import { afterStall } from '../deadline.js';
-import { LockContendedError, LockReentrancyError, LockShutdownError, LockUnavailableError } from '../errors/index.js';
-import type { Backend } from './backend.js';
-import type { Caller } from './caller.js';
-import type { EngineContext } from './engine-context.js';
-import type { Activity } from './grace-period.js';
-import type { Hold } from './hold.js';
-import { about } from './lock-events.js';
-import { limitOf, type LockRequest } from './lock-request.js';
-import type { WaitTrace } from './lock-telemetry.js';
+import { onAbort } from '../../../utils/cancellation.js';
+import type { Queued } from '../../../utils/fifo.js';
+import type { Timer } from '../../contract/index.js';
+import { afterStall } from '../../deadline.js';
+import {
+  LockContendedError,
+  LockReentrancyError,
+  LockShutdownError,
+  LockUnavailableError,
+} from '../../errors/index.js';
+import type { Backend } from '../backend/backend.js';
+import type { Caller } from '../caller.js';
+import type { EngineContext } from '../engine-context.js';
+import type { Activity } from '../grace-period.js';
+import type { Hold } from '../holding/hold.js';
+import { limitOf, type LockRequest } from '../lock-request.js';
+import { about } from '../reporting/lock-events.js';
+import type { WaitTrace } from '../reporting/lock-telemetry.js';
 
 const MAX_REFRESH_LEAD_MS = 1_000;
 /** The most by which a call with several keys may exceed its wait, as a fraction of the wait and in ms. */

@@ -1,21 +1,21 @@
-import { backoff } from '../../utils/backoff.js';
-import { onAbort } from '../../utils/cancellation.js';
-import { WakeSignal } from '../../utils/wake-signal.js';
+import { backoff } from '../../../utils/backoff.js';
+import { onAbort } from '../../../utils/cancellation.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
 import {
   EXCLUSIVE,
   type AcquireRequest,
   type AcquireResult,
   type HolderInfo,
   type QueueStatus,
-} from '../contract/index.js';
-import { MAX_SILENCE_MS } from '../deadline.js';
-import { detailOf, isUnsent } from '../errors/index.js';
-import type { Backend } from './backend.js';
-import type { EngineContext } from './engine-context.js';
-import { Lease } from './lease.js';
-import type { LockRequest } from './lock-request.js';
-import { ownerToken } from './owner-token.js';
-import { checkAcquired, checkedInspect } from './reply-validation.js';
+} from '../../contract/index.js';
+import { MAX_SILENCE_MS } from '../../deadline.js';
+import { detailOf, isUnsent } from '../../errors/index.js';
+import type { Backend } from '../backend/backend.js';
+import { ownerToken } from '../backend/owner-token.js';
+import { checkAcquired, checkedInspect } from '../backend/reply-validation.js';
+import type { EngineContext } from '../engine-context.js';
+import { Lease } from '../holding/lease.js';
+import type { LockRequest } from '../lock-request.js';
 
 const MIN_POLL_MS = 1;
 const POLL_BACKOFF = { initial: 50, max: 500 };

@@ -1,13 +1,13 @@
-import type { QueueStatus, Timer } from '../contract/index.js';
-import { isRetryable, LockShutdownError } from '../errors/index.js';
+import type { QueueStatus, Timer } from '../../contract/index.js';
+import { isRetryable, LockShutdownError } from '../../errors/index.js';
+import type { Backend } from '../backend/backend.js';
+import type { EngineContext } from '../engine-context.js';
+import { canHandOff } from '../holding/hand-off.js';
+import { Hold, type HoldQueue } from '../holding/hold.js';
+import type { Lease } from '../holding/lease.js';
+import { limitOf } from '../lock-request.js';
 import { Acquirer } from './acquirer.js';
-import type { Backend } from './backend.js';
-import type { EngineContext } from './engine-context.js';
-import { canHandOff } from './hand-off.js';
-import { Hold, type HoldQueue } from './hold.js';
 import { KeyHistory } from './key-history.js';
-import type { Lease } from './lease.js';
-import { limitOf } from './lock-request.js';
 import { WaitList } from './wait-list.js';
 import type { Refusal, Waiter, WaiterQueue } from './waiter.js';
 

@@ -1,8 +1,8 @@
-import { throttledLog } from '../../utils/throttled-log.js';
-import type { LockStore, StoreGuarantees } from '../contract/index.js';
-import { detailOf, LockOptionsError } from '../errors/index.js';
-import type { ResolvedLockOptions } from '../options/index.js';
-import type { LockEventHub } from './lock-events.js';
+import { throttledLog } from '../../../utils/throttled-log.js';
+import type { LockStore, StoreGuarantees } from '../../contract/index.js';
+import { detailOf, LockOptionsError } from '../../errors/index.js';
+import type { ResolvedLockOptions } from '../../options/index.js';
+import type { LockEventHub } from '../reporting/lock-events.js';
 import { NamedStore } from './named-store.js';
 
 /** A lock store of the engine. Reports its opening and its warnings as events. */

@@ -1,6 +1,6 @@
-import { keepAliveUntil } from '../../utils/clock.js';
-import { StoreUse, type LockStore, type RecordStore, type RetryListener, type Reusable } from '../contract/index.js';
-import { LockOptionsError } from '../errors/index.js';
+import { keepAliveUntil } from '../../../utils/clock.js';
+import { StoreUse, type LockStore, type RecordStore, type RetryListener, type Reusable } from '../../contract/index.js';
+import { LockOptionsError } from '../../errors/index.js';
 
 /** Returns the kind of an open store, its server and its namespace, in the form that the log and the CLI share. */
 export function describeStore({ name, description }: Pick<LockStore, 'name' | 'description'>): string {

@@ -1,14 +1,14 @@
-import type { Due } from '../../utils/due-queue.js';
+import type { Due } from '../../../utils/due-queue.js';
 import {
   leaseDeadline,
   type LockMode,
   type RenewOutcome,
   type RenewRequest,
   type StoreHold,
-} from '../contract/index.js';
-import type { Backend } from './backend.js';
-import type { EngineContext } from './engine-context.js';
-import { checkedRenew, checkReleased, isTime } from './reply-validation.js';
+} from '../../contract/index.js';
+import type { Backend } from '../backend/backend.js';
+import { checkedRenew, checkReleased, isTime } from '../backend/reply-validation.js';
+import type { EngineContext } from '../engine-context.js';
 
 /** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
 const RENEW_WHEN_LEFT = 2 / 3;

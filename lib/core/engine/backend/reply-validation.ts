@@ -1,4 +1,4 @@
-import { show } from '../../utils/show.js';
+import { show } from '../../../utils/show.js';
 import type {
   AcquireRequest,
   AcquireResult,
@@ -8,7 +8,7 @@ import type {
   StoreHold,
   StoreInspection,
   TransferRequest,
-} from '../contract/index.js';
+} from '../../contract/index.js';
 
 type Unchecked<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
 

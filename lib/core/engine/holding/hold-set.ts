@@ -1,10 +1,10 @@
-import { onAbort } from '../../utils/cancellation.js';
-import type { StoreGuarantees } from '../contract/index.js';
-import { LockLostError, LockOptionsError } from '../errors/index.js';
-import { parseDuration, type Duration } from '../options/duration.js';
-import type { Backend } from './backend.js';
-import type { Caller } from './caller.js';
-import type { EngineContext } from './engine-context.js';
+import { onAbort } from '../../../utils/cancellation.js';
+import type { StoreGuarantees } from '../../contract/index.js';
+import { LockLostError, LockOptionsError } from '../../errors/index.js';
+import { parseDuration, type Duration } from '../../options/duration.js';
+import type { Backend } from '../backend/backend.js';
+import type { Caller } from '../caller.js';
+import type { EngineContext } from '../engine-context.js';
 import type { Hold } from './hold.js';
 import type { HeldLock } from './lock.js';
 import { detachedOwner, encodeHandle } from './transfer.js';

@@ -1,6 +1,6 @@
-import { show } from '../../utils/show.js';
-import type { StoreGuarantees } from '../contract/index.js';
-import { LockOptionsError } from '../errors/index.js';
+import { show } from '../../../utils/show.js';
+import type { StoreGuarantees } from '../../contract/index.js';
+import { LockOptionsError } from '../../errors/index.js';
 
 /** The fields that identify the lock of an event. */
 export interface LockEventSubject {

@@ -1,6 +1,6 @@
-import { HAND_OFF_BITS } from '../contract/index.js';
+import { HAND_OFF_BITS } from '../../contract/index.js';
+import { limitOf, type LockRequest } from '../lock-request.js';
 import type { Hold } from './hold.js';
-import { limitOf, type LockRequest } from './lock-request.js';
 
 /** Limits on passing a lease between local callers before other processes get their turn. */
 export interface HandOffLimits {
