@@ -1,0 +1,77 @@
+import type { Clock, Timer } from '../../contract/index.js';
+import type { Lease } from '../holding/lease.js';
+
+interface RetentionListener {
+  /** Called when `minHold` ends, unless the lease has been removed. */
+  readonly onDue: () => void;
+  /** Called when the lease is lost before that. It no longer keeps local waiters out. */
+  readonly onLost: () => void;
+}
+
+/** The leases that this process has for one key, including those without a holder that are retained for `minHold`. */
+export class LocalLeases {
+  /** A retained lease has the timer of its release. */
+  readonly #leases = new Map<Lease, Timer | undefined>();
+  #exclusive: Lease | undefined;
+
+  constructor(private readonly clock: Clock) {}
+
+  get size(): number {
+    return this.#leases.size;
+  }
+
+  /** The lease that keeps every local waiter out, whatever the store says. */
+  get exclusive(): Lease | undefined {
+    return this.#exclusive;
+  }
+
+  /** The earliest time at which `minHold` lets one of the leases go. */
+  get firstMinHoldEnd(): number {
+    return Math.min(...this.toArray().map(({ minHoldEnd }) => minHoldEnd));
+  }
+
+  toArray(): Lease[] {
+    return [...this.#leases.keys()];
+  }
+
+  /** Returns the number of permits that this process has of a semaphore with `limit` permits. */
+  permitsOf(limit: number): number {
+    return this.toArray().filter(({ mode }) => mode.limit === limit).length;
+  }
+
+  hasGrantSince(time: number): boolean {
+    return this.toArray().some(({ grantedAt }) => grantedAt >= time);
+  }
+
+  /** Adds a lease, or keeps one that is handed off. */
+  add(lease: Lease, { isExclusive }: { readonly isExclusive: boolean }): void {
+    this.#leases.set(lease, undefined);
+    if (isExclusive) this.#exclusive = lease;
+  }
+
+  /** Keeps a lease without a holder for `duration` ms. */
+  retain(lease: Lease, duration: number, { onDue, onLost }: RetentionListener): void {
+    this.#leases.set(lease, this.clock.after(duration, onDue));
+    lease.retain(duration, {
+      // The store may have kept the lease for all of `minHold`, so it stays listed, and is released at that time.
+      onLost: () => {
+        if (this.#exclusive === lease) this.#exclusive = undefined;
+        onLost();
+      },
+    });
+  }
+
+  /** Reports a lease as lost after a forced release. The caller must still remove it. */
+  evict(lease: Lease): void {
+    lease.lose('it was released by force');
+    // A retained lease has no holder left to release it, and the store may keep local state for it.
+    const isRetained = this.#leases.get(lease) !== undefined;
+    if (isRetained) lease.abandon();
+  }
+
+  remove(lease: Lease): void {
+    this.#leases.get(lease)?.cancel();
+    this.#leases.delete(lease);
+    if (this.#exclusive === lease) this.#exclusive = undefined;
+  }
+}

@@ -1,0 +1,180 @@
+import type { Clock } from '../../contract/index.js';
+import { MAX_SILENCE_MS } from '../../deadline.js';
+import type { EngineContext } from '../engine-context.js';
+import { limitOf } from '../lock-request.js';
+import type { Acquirer } from './acquirer.js';
+import type { LocalLeases } from './local-leases.js';
+import type { StoreRequests } from './store-requests.js';
+import type { WaitList } from './wait-list.js';
+import type { Refusal, Waiter } from './waiter.js';
+
+/**
+ * Decides whether a waiter has to be refused, and why: for a holder in this process, a holder elsewhere, an outage, or
+ * `maxWaiters`. It only reads. The `KeyQueue` acts on its decisions.
+ */
+export class Refusals {
+  constructor(
+    private readonly context: EngineContext,
+    private readonly waiters: WaitList,
+    private readonly requests: StoreRequests,
+    private readonly leases: LocalLeases,
+    private readonly history: KeyHistory,
+  ) {}
+
+  /** Returns the refusal for a new waiter, or `undefined` if it may join the queue. */
+  onArrival(waiter: Waiter): Refusal | undefined {
+    const { request } = waiter;
+    if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
+    const isQueueFull = this.waiters.length - this.#freePermits(waiter) >= request.maxWaiters;
+    if (isQueueFull) return this.forFullQueue(waiter);
+    if (waiter.isOverdue) return this.diagnose(waiter);
+    if (!waiter.isSingleAttempt) return undefined;
+    // An earlier outage may have ended, so only contention refuses a single attempt at once.
+    const obstacle = this.obstacle(waiter);
+    return obstacle?.kind === 'contended' ? obstacle : undefined;
+  }
+
+  /** Returns the refusal for a wait that ends now. */
+  diagnose(waiter: Waiter): Refusal {
+    return this.obstacle(waiter) ?? this.history.explain(waiter, this.requests.unansweredSince);
+  }
+
+  /** Returns the refusal for a waiting single attempt, or `undefined` while it may still get the key. */
+  forSingleAttempt(waiter: Waiter): Refusal | undefined {
+    const obstacle = this.obstacle(waiter);
+    const isRetried = obstacle?.kind === 'unavailable' && waiter.request.shouldRetry?.();
+    return isRetried ? undefined : obstacle;
+  }
+
+  /** Returns the refusal for `maxWaiters`. A queue that an outage has filled is reported as that outage. */
+  forFullQueue(waiter: Waiter): Refusal {
+    const { minHold, maxWaiters } = waiter.request;
+    const obstacle = this.obstacle(waiter) ?? { kind: 'contended', holder: undefined, retryIn: minHold };
+    return obstacle.kind === 'contended' ? { ...obstacle, maxWaiters } : obstacle;
+  }
+
+  /**
+   * Returns the waiters that exceed their `maxWaiters`, among those that the store has shown to be blocked. Without a
+   * local holder, the first one does not count.
+   */
+  surplusWaiters(): Waiter[] {
+    const undecided = new Set(this.requests.undecidedWaiters);
+    const surplus: Waiter[] = [];
+    let ahead = this.leases.size === 0 ? -1 : 0;
+    for (const waiter of this.waiters.toArray()) {
+      if (undecided.has(waiter)) continue;
+      if (ahead < waiter.request.maxWaiters) ahead += 1;
+      else surplus.push(waiter);
+    }
+    return surplus;
+  }
+
+  /**
+   * Finds what keeps a waiter from the key now: a holder in this process, a holder elsewhere, or an outage.
+   *
+   * @returns `undefined` until the store has replied
+   */
+  obstacle(waiter: Waiter): Refusal | undefined {
+    const now = this.context.clock.now();
+    if (this.isTakenLocally(waiter)) {
+      return { kind: 'contended', holder: this.context.label, retryIn: this.leases.firstMinHoldEnd - now };
+    }
+    const acquirer = this.requests.statusSourceOf(waiter);
+    if (acquirer?.status === undefined) return undefined;
+    if (acquirer.isContended) {
+      // The store does not know a holder's `minHold`, so the waiter's own stands in for it. The lease alone would be
+      // misleading: most locks are released long before it expires.
+      const retryIn = Math.min(waiter.request.minHold, acquirer.holderExpiresAt - now);
+      return { kind: 'contended', holder: acquirer.holder?.label, retryIn };
+    }
+    const { status, silentFor } = acquirer;
+    return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
+  }
+
+  /** Whether the holders of this process are enough to keep the waiter out. */
+  isTakenLocally(waiter: Waiter): boolean {
+    const { leases, requests } = this;
+    if (leases.exclusive !== undefined) return true;
+    const { barrier } = requests;
+    // A barrier that is not exclusive could not get a request, so neither can a waiter behind it.
+    const lacksPermit = barrier?.isExclusive === false && requests.requestOf(waiter) === undefined;
+    if (!lacksPermit) return false;
+    const holdsAllPermits = !requests.hasModeOf(barrier);
+    if (holdsAllPermits) return true;
+    // Earlier callers have requested the other permits. A single attempt cannot wait for all replies, because a busy
+    // semaphore always has a request in flight. One grant since its arrival rules out an outage.
+    const isUnansweredAttempt = waiter.isSingleAttempt && requests.statusSourceOf(waiter) === undefined;
+    return isUnansweredAttempt && leases.hasGrantSince(waiter.enqueuedAt);
+  }
+
+  /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
+  #freePermits({ request }: Waiter): number {
+    if (this.leases.exclusive !== undefined) return 0;
+    // Free permits are of no use behind an exclusive waiter.
+    const limit = Math.min(limitOf(request), limitOf(this.requests.barrier?.request ?? request));
+    return Math.max(0, limit - this.leases.size);
+  }
+}
+
+/**
+ * The latest events of one key. They explain a wait that ends while the store has not replied yet, which is common in a
+ * long queue: there, each waiter gets its turn just before its timeout.
+ */
+export class KeyHistory {
+  /** The last time at which the key was known to be taken. */
+  #takenUntil = -Infinity;
+  /** The time of the store's latest grant. */
+  #grantedAt = -Infinity;
+  /** The time from the request to that grant, in ms. */
+  #grantLatency = 0;
+  /** The error with which the last acquirer has ended. */
+  #failure: unknown;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly key: string,
+  ) {}
+
+  noteTaken(): void {
+    this.#takenUntil = this.clock.now();
+  }
+
+  /** Keeps the last status of an acquirer that is about to end. */
+  noteEnd({ isContended, status }: Acquirer): void {
+    if (isContended) this.noteTaken();
+    if (status !== undefined) this.#failure = status.kind === 'unreachable' ? status.cause : undefined;
+  }
+
+  noteGrant(acquirer: Acquirer): void {
+    this.noteEnd(acquirer);
+    this.#failure = undefined;
+    this.#grantedAt = this.clock.now();
+    // A request that had a status was waiting for a holder or for a retry, so its duration is not a latency.
+    this.#grantLatency = acquirer.status === undefined ? this.#grantedAt - acquirer.updatedAt : 0;
+  }
+
+  /** Returns the last key of the waiter's call that was known to be taken while the call waited for it. */
+  contendedKeyOf({ caller, enqueuedAt }: Waiter): string | undefined {
+    return this.#takenUntil > enqueuedAt ? this.key : caller.contendedKey;
+  }
+
+  /**
+   * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
+   * and the store is neither silent nor slower than the wait.
+   *
+   * @param unansweredSince the start of the oldest request without a reply. Silence counts from then, even before this
+   *   wait
+   */
+  explain(waiter: Waiter, unansweredSince: number): Refusal {
+    const { enqueuedAt, caller } = waiter;
+    const now = this.clock.now();
+    const silentSince = Math.min(Math.max(enqueuedAt, this.#takenUntil), unansweredSince);
+    const silentFor = now - Math.max(silentSince, this.#grantedAt);
+    if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
+    const key = this.contendedKeyOf(waiter);
+    // Not compared with `wait`, because a stall of the event loop prolongs both the grant and the wait.
+    const isSlow = this.#grantLatency >= caller.waited;
+    if (key !== undefined && !isSlow) return { kind: 'contended', key, holder: undefined };
+    return { kind: 'unavailable', cause: this.#failure, silentFor: now - enqueuedAt };
+  }
+}

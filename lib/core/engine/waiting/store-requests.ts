@@ -1,0 +1,192 @@
+import { limitOf } from '../lock-request.js';
+import type { Acquirer } from './acquirer.js';
+import type { LocalLeases } from './local-leases.js';
+import type { WaitList } from './wait-list.js';
+import type { Waiter } from './waiter.js';
+
+/** The number of requests of one mode that may wait in the store's queue, where each of them polls. */
+const MAX_QUEUED_REQUESTS = 8;
+/**
+ * The number of further requests that each immediate grant allows. A larger value wastes requests on a busy semaphore,
+ * and a smaller one is slower to take permits that become free together.
+ */
+const WINDOW_GROWTH = 3;
+
+/** One acquisition in the store. */
+export interface StoreRequest {
+  readonly acquirer: Acquirer;
+  /** The first waiter of the group that it is matched with. It can change, but only within its mode. */
+  waiter: Waiter;
+}
+
+/** What the queue has to do after {@link StoreRequests.match}. */
+interface Changes {
+  /** The new requests, to be sent. */
+  readonly added: readonly StoreRequest[];
+  /** The requests that have no waiter any more, to be withdrawn. */
+  readonly leftOver: readonly StoreRequest[];
+}
+
+/**
+ * The requests that this process has in the store for one key, and the waiters that they serve.
+ *
+ * A request belongs to the queue, not to a waiter. Its grant goes to the first waiter of its mode, and it is withdrawn
+ * only when no waiter of that mode is left for it. Otherwise an overloaded key would serve nobody: each waiter reaches
+ * the head just before its timeout, and would take its request with it.
+ *
+ * Requests are sent in the order of arrival, and none for the waiters behind an exclusive one. A waiter therefore
+ * passes an earlier exclusive waiter only with the request of one that has given up.
+ */
+export class StoreRequests {
+  /** In the order in which they were sent. One that was withdrawn remains until its acquirer has ended. */
+  readonly #requests: StoreRequest[] = [];
+  #barrier: Waiter | undefined;
+  /**
+   * The number of requests that a mode may have. It shrinks when one is blocked, and grows with each that the store
+   * grants at once, like the congestion window of TCP.
+   */
+  #window = Infinity;
+
+  constructor(
+    private readonly waiters: WaitList,
+    private readonly leases: LocalLeases,
+    /** Creates a request, but does not send it. */
+    private readonly create: (waiter: Waiter) => StoreRequest,
+  ) {}
+
+  get isEmpty(): boolean {
+    return this.#requests.length === 0;
+  }
+
+  /** The first waiter that is exclusive or has no request. No request is sent for those behind it. */
+  get barrier(): Waiter | undefined {
+    return this.#barrier;
+  }
+
+  /** The time at which the oldest request without a reply was sent; `Infinity` if all have had one. */
+  get unansweredSince(): number {
+    let since = Infinity;
+    for (const { acquirer } of this.#requests) {
+      if (acquirer.status === undefined) since = Math.min(since, acquirer.updatedAt);
+    }
+    return since;
+  }
+
+  /** The readers and waiters for permits whose requests the store may yet grant at once. */
+  get undecidedWaiters(): Waiter[] {
+    return this.#requests
+      .filter(({ acquirer, waiter }) => !acquirer.wasBlocked && !waiter.isExclusive)
+      .flatMap(({ waiter }) => this.waiters.groupOf(waiter));
+  }
+
+  /**
+   * Matches the requests of each mode with its waiters, both in order, and adds the requests that are missing up to the
+   * barrier. When a waiter has left, its request thus passes to the next waiter of its mode.
+   */
+  match(): Changes {
+    this.#barrier = undefined;
+    if (this.waiters.length === 0 && this.isEmpty) this.#window = Infinity;
+    const unmatched = this.#requests.filter(({ acquirer }) => !acquirer.stopped);
+    const added: StoreRequest[] = [];
+    for (let waiter = this.waiters.head; waiter !== undefined; waiter = waiter.behind) {
+      const isBehindBarrier = this.#barrier !== undefined;
+      if (isBehindBarrier && unmatched.length === 0) break;
+      const request = takeFirstOfMode(unmatched, waiter);
+      if (request !== undefined) request.waiter = waiter;
+      else if (!isBehindBarrier && this.#mayRequest(waiter)) added.push(this.#add(waiter));
+      else this.#barrier ??= waiter;
+      if (waiter.isExclusive) this.#barrier ??= waiter;
+    }
+    return { added, leftOver: unmatched };
+  }
+
+  /** Whether a request may join the store's queue. The others try once, so that all free permits are taken at once. */
+  mayQueue(request: StoreRequest): boolean {
+    const { waiter } = request;
+    if (waiter.isSingleAttempt) return false;
+    return waiter.isExclusive || this.#ofMode(waiter).indexOf(request) < MAX_QUEUED_REQUESTS;
+  }
+
+  /** Shrinks the window, because a request has been blocked. */
+  noteBlocked(): void {
+    this.#window = MAX_QUEUED_REQUESTS;
+  }
+
+  /** Removes a request that the store has granted with `ttl`, and returns the waiter that gets its lease. */
+  complete(request: StoreRequest, ttl: number): Waiter {
+    // If the store grants a later request first, the lease still goes to the earliest waiter that can use it.
+    const canUse = ({ acquirer, waiter }: StoreRequest): boolean =>
+      !acquirer.stopped && isSameMode(waiter, request.waiter) && waiter.request.ttl === ttl;
+    const { waiter } = this.#requests.find((other) => other === request || canUse(other)) as StoreRequest;
+    this.remove(request);
+    if (!request.acquirer.wasBlocked) this.#window += WINDOW_GROWTH;
+    return waiter;
+  }
+
+  /** Removes a request whose acquirer has ended. */
+  remove(request: StoreRequest): void {
+    this.#requests.splice(this.#requests.indexOf(request), 1);
+  }
+
+  /** Makes every request skip the rest of its poll interval. */
+  pollNow(): void {
+    for (const { acquirer } of this.#requests) acquirer.pollNow();
+  }
+
+  /** Whether the waiter's mode has a request, even a withdrawn one. */
+  hasModeOf(waiter: Waiter): boolean {
+    return this.#ofMode(waiter).length > 0;
+  }
+
+  /** Returns the request that is matched with the waiter's group. */
+  requestOf(waiter: Waiter): StoreRequest | undefined {
+    const first = this.waiters.firstInGroupOf(waiter);
+    return this.#requests.find((request) => request.waiter === first && !request.acquirer.stopped);
+  }
+
+  /**
+   * Returns the acquirer whose status applies to a waiter: the first that has one, of the waiter's mode if it has a
+   * request, or else of the barrier's. It is not the waiter's own, which changes whenever an earlier waiter leaves.
+   */
+  statusSourceOf(waiter: Waiter): Acquirer | undefined {
+    const served = this.requestOf(waiter) === undefined ? this.#barrier : waiter;
+    if (served === undefined) return undefined;
+    return this.#ofMode(served).find(({ acquirer }) => acquirer.status && !acquirer.stopped)?.acquirer;
+  }
+
+  /** Whether the store could grant one more request of the waiter's mode. */
+  #mayRequest(waiter: Waiter): boolean {
+    // Withdrawn requests count: the contract allows only one exclusive acquisition of a key at a time.
+    const requests = this.#ofMode(waiter).length;
+    const hasExclusiveLease = this.leases.exclusive !== undefined;
+    if (waiter.isExclusive) return requests === 0 && !hasExclusiveLease;
+    // A single attempt cannot wait for the end of that lease, nor for the window to grow.
+    const isHeldBack = waiter.isSingleAttempt ? hasExclusiveLease : requests >= this.#window;
+    if (isHeldBack) return false;
+    const limit = limitOf(waiter.request);
+    return limit === Infinity || requests + this.leases.permitsOf(limit) < limit;
+  }
+
+  #add(waiter: Waiter): StoreRequest {
+    const request = this.create(waiter);
+    this.#requests.push(request);
+    return request;
+  }
+
+  #ofMode(waiter: Waiter): StoreRequest[] {
+    return this.#requests.filter((request) => isSameMode(request.waiter, waiter));
+  }
+}
+
+/** Whether a request can serve both waiters. Unless it is exclusive, a single attempt needs a request of its own. */
+export function isSameMode(one: Waiter, other: Waiter): boolean {
+  return (
+    limitOf(one.request) === limitOf(other.request) &&
+    (one.isExclusive || one.isSingleAttempt === other.isSingleAttempt)
+  );
+}
+
+function takeFirstOfMode(requests: StoreRequest[], waiter: Waiter): StoreRequest | undefined {
+  const index = requests.findIndex((request) => isSameMode(request.waiter, waiter));
+  return index < 0 ? undefined : requests.splice(index, 1)[0];
+}
