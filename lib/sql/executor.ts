@@ -1,16 +1,16 @@
 import { hasMethod, optionError, type Rule } from '../core/options/index.js';
 import { show } from '../utils/show.js';
-import {
-  MOCK_ADVICE,
-  recognize,
-  type Client,
-  type Connections,
-  type PoolOwner,
-  type SqlAdapter,
-  type SqlClient,
-  type SqlDialect,
-  type Transaction,
-} from './libraries.js';
+import type {
+  Client,
+  Connections,
+  PoolOwner,
+  SqlAdapter,
+  SqlClient,
+  SqlDialect,
+  Transaction,
+} from './libraries/common/client.js';
+import { MOCK_ADVICE } from './libraries/common/unusable.js';
+import { recognize } from './libraries/index.js';
 
 export type { PoolOwner, SqlAdapter, SqlClient };
 

@@ -3,7 +3,7 @@ import { isLockError, LockErrorCode, type LockError } from '../core/errors/index
 import { checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
-import { saysTransactionEnded } from '../sql/libraries.js';
+import { saysTransactionEnded } from '../sql/library-errors.js';
 import { mysqlDialect } from './mysql-dialect.js';
 import { postgresDialect } from './postgres-dialect.js';
 import { ended, explainFullLockTable, explainTableError, interrupted, unavailable } from './transaction-errors.js';

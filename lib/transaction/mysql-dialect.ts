@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { saysTransactionEnded, serverError } from '../sql/libraries.js';
+import { saysTransactionEnded, serverError } from '../sql/library-errors.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';

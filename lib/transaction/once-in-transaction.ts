@@ -20,7 +20,7 @@ import {
 import { checkCodec, fromData, toData, type ResultCodec } from '../core/result-codec.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
-import { saysTransactionEnded, serverError, sqliteSays } from '../sql/libraries.js';
+import { saysTransactionEnded, serverError, sqliteSays } from '../sql/library-errors.js';
 import { readText } from '../sql/results.js';
 import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
 import type { Row } from '../sql/tables/declaration.js';

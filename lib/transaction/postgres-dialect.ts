@@ -1,7 +1,7 @@
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { keyHash } from '../sql/key-hash.js';
-import { serverError } from '../sql/libraries.js';
+import { serverError } from '../sql/library-errors.js';
 import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';

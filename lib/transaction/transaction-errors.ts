@@ -1,6 +1,6 @@
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { serverError, sqliteSays } from '../sql/libraries.js';
+import { serverError, sqliteSays } from '../sql/library-errors.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql/tables/sqlite-ddl.js';

@@ -1,4 +1,4 @@
-import type { SqlDialect } from '../libraries.js';
+import type { SqlDialect } from '../libraries/common/client.js';
 import type { LockTables } from '../table-names.js';
 
 /**

@@ -1,5 +1,5 @@
 import { readOptions, rules } from '../../core/options/index.js';
-import type { SqlDialect } from '../libraries.js';
+import type { SqlDialect } from '../libraries/common/client.js';
 import { DEFAULT_TABLES, lockTables, schemaName } from '../table-names.js';
 import type { Ddl, SchemaFeature } from './declaration.js';
 import { mysqlDdl } from './mysql-ddl.js';

@@ -11,7 +11,7 @@ import {
   type Rule,
   type ServerUrl,
 } from '../../core/options/index.js';
-import { copyOf } from '../../sql/libraries.js';
+import { copyOf } from '../../sql/libraries/common/settings.js';
 import { DEFAULT_TABLES, lockTables } from '../../sql/table-names.js';
 import { show } from '../../utils/show.js';
 

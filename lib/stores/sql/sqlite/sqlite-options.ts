@@ -9,7 +9,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
-import { isSqliteDatabase } from '../../../sql/libraries.js';
+import { isSqliteDatabase } from '../../../sql/libraries/sqlite.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
 import { show } from '../../../utils/show.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';

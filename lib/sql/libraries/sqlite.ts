@@ -1,0 +1,42 @@
+import { hasMethod } from '../../core/options/index.js';
+import { has, type Client } from './common/client.js';
+
+interface Sqlite {
+  prepare(sql: string): {
+    all(...values: unknown[]): unknown;
+    run(...values: unknown[]): { changes: unknown };
+    /** `node:sqlite` can be configured to return arrays. */
+    setReturnArrays?(on: boolean): unknown;
+  };
+  exec(): unknown;
+  /** better-sqlite3. */
+  readonly inTransaction?: boolean;
+  /** `node:sqlite`, from Node 22.16. */
+  readonly isTransaction?: boolean;
+}
+
+/** Whether `db` has the interface of better-sqlite3 and `node:sqlite`. */
+export function isSqliteDatabase(db: unknown): db is Sqlite {
+  // The packages sqlite3 and sql.js have both methods too, but their statements work differently.
+  return has<Sqlite>(db, 'prepare', 'exec') && !hasMethod(db, 'parallelize') && !hasMethod(db, 'getRowsModified');
+}
+
+export function sqlite(db: unknown): Client | undefined {
+  if (!isSqliteDatabase(db)) return undefined;
+  return {
+    name: 'a connection of SQLite',
+    database: 'sqlite',
+    placeholders: 'native',
+    query({ sql, values }) {
+      const prepared = db.prepare(sql);
+      prepared.setReturnArrays?.(false);
+      return prepared.all(...values);
+    },
+    execute: ({ sql, values }) => db.prepare(sql).run(...values).changes,
+    transaction() {
+      const reported = db.inTransaction ?? db.isTransaction;
+      if (reported === false) return ' with no transaction open. Run BEGIN IMMEDIATE first';
+      return { connection: db, origin: db, isKnownOpen: reported === true };
+    },
+  };
+}
