@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { EtcdCallOptions, EtcdStream } from '../../../lib/stores/coordination/etcd/etcd-driver.js';
 import type { EtcdTxnReply } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
-import type { EtcdCallOptions, EtcdStream, RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
+import type { RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
 
 /** A client that counts its requests, and can delay or lose them. */
 export class CountedEtcd implements RawClient {

@@ -1,5 +1,6 @@
+import type { EtcdStream } from '../../../lib/stores/coordination/etcd/etcd-driver.js';
 import type { EtcdKeepAliveReply, EtcdTxnReply } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
-import type { EtcdStream, RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
+import type { RawClient } from '../../../lib/stores/coordination/etcd/etcd3-internals.js';
 
 /** An etcd client whose server has no keys. It replies when `held` has settled. */
 export class FakeEtcd implements RawClient {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockStoreError } from '../../../lib/core/errors/index.js';
-import { EtcdEndpoints, type EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import { EtcdEndpoints } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import type { EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-driver.js';
 import { failureOf, toLockError, unreached } from '../../../lib/stores/coordination/etcd/etcd-errors.js';
 import { EtcdRequests, mayHaveBeenApplied } from '../../../lib/stores/coordination/etcd/etcd-requests.js';
 import { FakeEtcd } from '../../support/fakes/fake-etcd.js';

@@ -1,7 +1,8 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { EXCLUSIVE } from '../../../lib/core/contract/index.js';
 import { LockStoreError } from '../../../lib/core/errors/index.js';
-import { EtcdEndpoints, type EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import { EtcdEndpoints } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import type { EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-driver.js';
 import { EtcdEntries } from '../../../lib/stores/coordination/etcd/etcd-entries.js';
 import { EtcdNames } from '../../../lib/stores/coordination/etcd/etcd-names.js';
 import { EtcdRequests } from '../../../lib/stores/coordination/etcd/etcd-requests.js';

@@ -1,6 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { EtcdEndpoints, type EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import { EtcdEndpoints } from '../../../lib/stores/coordination/etcd/etcd-client.js';
+import type { EtcdClient } from '../../../lib/stores/coordination/etcd/etcd-driver.js';
 import { EtcdWatches } from '../../../lib/stores/coordination/etcd/etcd-watches.js';
 import { elapse, until } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';

@@ -1,17 +1,10 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { hasMethod } from '../../../core/options/index.js';
-import { show } from '../../../utils/show.js';
+import type { EtcdCall, EtcdCallOptions, EtcdClient } from './etcd-driver.js';
 import { isStaleLogin, StaleLoginError } from './etcd-errors.js';
 import { EtcdLogin, type EtcdAuth } from './etcd-login.js';
 import type { EtcdSettings } from './etcd-options.js';
-import { EtcdRpc, internalsProblem, type EtcdCall, type EtcdCallOptions } from './etcd3-internals.js';
-
-/** An `Etcd3` client of etcd3 1.1. */
-export interface EtcdClient {
-  readonly maintenance: { status(): Promise<unknown> };
-  close(): void;
-}
+import { EtcdRpc, internalsProblem } from './etcd3-internals.js';
 
 type Etcd3Class = new (options: object) => EtcdClient;
 
@@ -188,14 +181,4 @@ function withToken(invocation: Invocation): Invocation {
     ...invocation,
     callback: (error, reply) => callback(isStaleLogin(error) ? new StaleLoginError() : error, reply),
   };
-}
-
-/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
-export function clientProblem(client: unknown): string | undefined {
-  if (!hasMethod(client, 'close')) {
-    // The gRPC calls of a namespace would bypass its prefix.
-    return hasMethod(client, 'namespace') ? 'a namespace of a client' : show(client);
-  }
-  const { maintenance } = client as { maintenance?: unknown };
-  return hasMethod(maintenance, 'status') ? internalsProblem(client as EtcdClient) : show(client);
 }

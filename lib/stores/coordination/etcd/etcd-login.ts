@@ -1,5 +1,6 @@
+import type { EtcdCall } from './etcd-driver.js';
 import { isStaleLogin } from './etcd-errors.js';
-import type { EtcdCall, EtcdRpc } from './etcd3-internals.js';
+import type { EtcdRpc } from './etcd3-internals.js';
 
 /**
  * Far longer than the timeout of a request. After a restart of etcd, all processes log in at once, and each login costs

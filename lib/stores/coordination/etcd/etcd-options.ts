@@ -1,4 +1,5 @@
 import {
+  hasMethod,
   MAX_PORT,
   nested,
   optionError,
@@ -9,7 +10,8 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { clientProblem, type EtcdClient } from './etcd-client.js';
+import type { EtcdClient } from './etcd-driver.js';
+import { internalsProblem } from './etcd3-internals.js';
 
 /** TLS certificates, in PEM format. */
 export interface EtcdCredentials {
@@ -119,6 +121,16 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
     throw optionError(SHAPE.callSite, "credentials are for TLS, but hosts begin with 'http:'. Use 'https:'");
   }
   return settings;
+}
+
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
+function clientProblem(client: unknown): string | undefined {
+  if (!hasMethod(client, 'close')) {
+    // The gRPC calls of a namespace would bypass its prefix.
+    return hasMethod(client, 'namespace') ? 'a namespace of a client' : show(client);
+  }
+  const { maintenance } = client as { maintenance?: unknown };
+  return hasMethod(maintenance, 'status') ? internalsProblem(client as EtcdClient) : show(client);
 }
 
 const HOST_FORMATS = [

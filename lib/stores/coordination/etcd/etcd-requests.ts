@@ -5,6 +5,7 @@ import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import type { EtcdEndpoints, Send } from './etcd-client.js';
+import type { EtcdCall, EtcdCallOptions } from './etcd-driver.js';
 import { failureOf, isDeadline, isStaleLogin, timeoutError, toLockError } from './etcd-errors.js';
 import {
   created,
@@ -17,7 +18,6 @@ import {
   type EtcdTxn,
   type EtcdTxnReply,
 } from './etcd-protocol.js';
-import type { EtcdCall, EtcdCallOptions } from './etcd3-internals.js';
 
 const MIN_ATTEMPT_TIMEOUT_MS = 200;
 const ATTEMPTS_PER_TIMEOUT = 3;

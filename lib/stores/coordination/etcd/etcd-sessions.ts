@@ -3,12 +3,13 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
 import { LiveSession } from '../live-session.js';
 import { EntryState, type Entry } from '../queue-entry.js';
+import type { EtcdCallOptions } from './etcd-driver.js';
 import { isLeaseGone, isLeaseTaken } from './etcd-errors.js';
 import { newLeaseId, type EtcdNames } from './etcd-names.js';
 import { found, get, leaseTime, put, remove, type EtcdKeepAliveReply } from './etcd-protocol.js';
 import type { EtcdRequests } from './etcd-requests.js';
 import type { EtcdWatches } from './etcd-watches.js';
-import type { EtcdCallOptions, EtcdRpc } from './etcd3-internals.js';
+import type { EtcdRpc } from './etcd3-internals.js';
 
 /** The keep-alive interval, as a fraction of the ttl. The session's entries are checked after each keep-alive. */
 const KEEP_ALIVE_INTERVAL = 1 / 3;

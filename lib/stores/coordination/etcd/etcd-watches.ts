@@ -3,9 +3,9 @@ import { Deadline } from '../../../core/deadline.js';
 import { detailOf } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import type { EtcdEndpoints } from './etcd-client.js';
+import type { EtcdStream } from './etcd-driver.js';
 import { isStaleLogin } from './etcd-errors.js';
 import type { EtcdWatchReply } from './etcd-protocol.js';
-import type { EtcdStream } from './etcd3-internals.js';
 
 const BACKOFF = { initial: 20, max: 1_000 };
 /**

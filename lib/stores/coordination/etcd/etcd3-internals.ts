@@ -1,7 +1,7 @@
 // The private API of etcd3. Its public API has no keep-alive with a reply, no lease with a chosen ID, and no watch
 // stream whose liveness can be checked, so the store calls the gRPC services underneath.
 import { hasMethod } from '../../../core/options/index.js';
-import type { EtcdClient } from './etcd-client.js';
+import type { EtcdCallOptions, EtcdClient, EtcdStream } from './etcd-driver.js';
 import type { EtcdKeepAliveReply, EtcdTimeToLiveReply, EtcdTxnReply, EtcdWatchReply } from './etcd-protocol.js';
 
 const TESTED_VERSION = '1.1.2';
@@ -11,31 +11,6 @@ const SERVICES = {
   leaseClient: ['leaseGrant', 'leaseRevoke', 'leaseTimeToLive', 'leaseKeepAlive'],
   watchClient: ['watch'],
 };
-
-/** A bidirectional gRPC stream. */
-export interface EtcdStream<Reply> {
-  write(request: object): unknown;
-  end(): unknown;
-  cancel(): void;
-  on(event: 'data', listener: (reply: Reply) => void): unknown;
-  on(event: 'error', listener: (error: Error) => void): unknown;
-  on(event: 'end', listener: () => void): unknown;
-}
-
-/** A gRPC call in flight. */
-export interface EtcdCall {
-  cancel(): void;
-}
-
-/** The options of a gRPC call. */
-export interface EtcdCallOptions {
-  /** The deadline, in ms since the Unix epoch. */
-  readonly deadline?: number;
-  /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
-  readonly started?: (call: EtcdCall) => void;
-  /** The auth token. Only the store's own clients send it. */
-  readonly token?: string;
-}
 
 /** An `Etcd3` with its gRPC services. etcd3 marks all but `auth` and `maintenance` as `@internal`. */
 export interface RawClient extends EtcdClient {

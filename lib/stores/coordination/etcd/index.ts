@@ -2,7 +2,7 @@ import { queueStore, type GuardingLockStore } from '../queue-store.js';
 import { EtcdDialect, type EtcdClause } from './etcd-dialect.js';
 import { readEtcdOptions, type EtcdStoreOptions } from './etcd-options.js';
 
-export type { EtcdClient } from './etcd-client.js';
+export type { EtcdClient } from './etcd-driver.js';
 export type { GuardingLockStore } from '../queue-store.js';
 export type { EtcdCredentials, EtcdStoreOptions } from './etcd-options.js';
 export type { EtcdClause } from './etcd-dialect.js';

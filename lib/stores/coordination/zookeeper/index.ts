@@ -2,7 +2,7 @@ import { queueStore, type GuardingLockStore } from '../queue-store.js';
 import { ZookeeperDialect, type ZookeeperClause } from './zookeeper-dialect.js';
 import { readZookeeperOptions, type ZookeeperStoreOptions } from './zookeeper-options.js';
 
-export type { ZookeeperAcl, ZookeeperClient } from './zookeeper-client.js';
+export type { ZookeeperAcl, ZookeeperClient } from './zookeeper-driver.js';
 export type { GuardingLockStore } from '../queue-store.js';
 export type { ZookeeperAuth, ZookeeperStoreOptions } from './zookeeper-options.js';
 export type { ZookeeperClause } from './zookeeper-dialect.js';

@@ -2,7 +2,7 @@
 // close a disconnected client, and predates the requests of ZooKeeper 3.5.
 import { LockOptionsError } from '../../../core/errors/index.js';
 import { hasMethod } from '../../../core/options/index.js';
-import type { RawClient, Stat } from './zookeeper-client.js';
+import type { RawClient, Stat } from './zookeeper-driver.js';
 
 const TESTED_VERSION = '1.1.3';
 

@@ -20,7 +20,7 @@ declare module 'node-zookeeper-client' {
     commit(callback: (error: Exception | null | undefined, results: unknown) => void): void;
   }
 
-  type RawClient = import('./zookeeper-client.js').RawClient;
+  type RawClient = import('./zookeeper-driver.js').RawClient;
 
   export interface Client extends Omit<RawClient, 'transaction'> {
     readonly connectionManager: object;

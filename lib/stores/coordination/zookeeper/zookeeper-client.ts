@@ -3,8 +3,6 @@ import { systemClock, type RetryListener } from '../../../core/contract/index.js
 import { within } from '../../../core/deadline.js';
 import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
-import { hasMethod } from '../../../core/options/index.js';
-import { show } from '../../../utils/show.js';
 import {
   checkInternals,
   chrootOf,
@@ -16,15 +14,13 @@ import {
   phaseOf,
   type Phase,
 } from './node-zookeeper-client-internals.js';
+import type { RawClient } from './zookeeper-driver.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 import { ZookeeperRequests } from './zookeeper-requests.js';
 import { ZookeeperWatches } from './zookeeper-watches.js';
 
 /** The codes of the library's `State`. */
 const CLIENT_STATE = { connected: 3, authFailed: 4, expired: -122 } as const;
-
-// No other library's client has all of these.
-const METHODS = ['create', 'getData', 'getChildren', 'getSessionId', 'getSessionTimeout', 'transaction'];
 
 const installed = optionalPackage('node-zookeeper-client', 'createClient', async (rethrow) => {
   try {
@@ -36,46 +32,6 @@ const installed = optionalPackage('node-zookeeper-client', 'createClient', async
 
 // The delay after all servers have been tried. The library's default of one second is too long for a short session.
 const SPIN_DELAY_MS = 200;
-
-/** A client from `createClient()` of node-zookeeper-client 1.1. */
-export interface ZookeeperClient {
-  getState(): object;
-  getSessionId(): Buffer;
-  getSessionTimeout(): number;
-  create(...args: never[]): void;
-  remove(...args: never[]): void;
-  getData(...args: never[]): void;
-  getChildren(...args: never[]): void;
-  transaction(): object;
-  on(event: string, listener: (...args: never[]) => void): unknown;
-  removeListener(event: string, listener: (...args: never[]) => void): unknown;
-}
-
-/** An `ACL` of node-zookeeper-client. */
-export interface ZookeeperAcl {
-  toRecord(): object;
-}
-
-/** The metadata of a node. The library predates BigInt, and represents 64-bit integers as buffers. */
-export interface Stat {
-  readonly czxid: Buffer;
-  readonly ephemeralOwner: Buffer;
-}
-
-type Acls = readonly ZookeeperAcl[] | undefined;
-export type Done<T extends unknown[]> = (error: Error | null | undefined, ...values: T) => void;
-
-/** The client's methods, with the signatures that the store calls. */
-export interface RawClient extends ZookeeperClient {
-  getState(): { readonly code: number };
-  connect(): void;
-  close(): void;
-  create(path: string, data: Buffer | undefined, acl: Acls, mode: number | undefined, done: Done<[path: string]>): void;
-  remove(path: string, version: number, done: Done<[]>): void;
-  getData(path: string, watcher: (() => void) | undefined, done: Done<[data: Buffer | undefined, stat: Stat]>): void;
-  getChildren(path: string, watcher: (() => void) | undefined, done: Done<[children: string[]]>): void;
-  transaction(): { check(path: string, version: number): { commit(done: Done<[unknown]>): void } };
-}
 
 export interface ConnectionListener {
   /** @param since the start of the successful connection attempt, on the monotonic clock; `-Infinity` if unknown */
@@ -278,11 +234,4 @@ export async function ownClient(
 /** Whether requests can be sent. A closing client still reports the connected state. */
 export function isConnected(client: RawClient): boolean {
   return client.getState().code === CLIENT_STATE.connected && phaseOf(client) !== 'closing';
-}
-
-/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
-export function clientProblem(client: unknown): string | undefined {
-  if (typeof client !== 'object' || client === null) return show(client);
-  if (METHODS.every((method) => hasMethod(client, method))) return undefined;
-  return hasMethod(client, 'aw_create') ? 'a client of the package zookeeper' : show(client);
 }

@@ -1,4 +1,5 @@
 import {
+  hasMethod,
   MAX_PORT,
   optionError,
   readOptions,
@@ -8,7 +9,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { clientProblem, type RawClient, type ZookeeperAcl, type ZookeeperClient } from './zookeeper-client.js';
+import type { RawClient, ZookeeperAcl, ZookeeperClient } from './zookeeper-driver.js';
 
 /** Credentials for `addAuthInfo()`. */
 export interface ZookeeperAuth {
@@ -122,6 +123,16 @@ export function readZookeeperOptions(given: ZookeeperStoreOptions): ZookeeperSet
     );
   }
   return settings;
+}
+
+// No other library's client has all of these.
+const CLIENT_METHODS = ['create', 'getData', 'getChildren', 'getSessionId', 'getSessionTimeout', 'transaction'];
+
+/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
+function clientProblem(client: unknown): string | undefined {
+  if (typeof client !== 'object' || client === null) return show(client);
+  if (CLIENT_METHODS.every((method) => hasMethod(client, method))) return undefined;
+  return hasMethod(client, 'aw_create') ? 'a client of the package zookeeper' : show(client);
 }
 
 // The library does not support IPv6 addresses, and treats everything after the first slash as the chroot.

@@ -2,7 +2,7 @@ import { bounded } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../utils/show.js';
 import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
-import type { RawClient, Done, Stat } from './zookeeper-client.js';
+import type { RawClient, Done, Stat } from './zookeeper-driver.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import { queueOf, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';

@@ -1,0 +1,41 @@
+// The types of node-zookeeper-client. The package is optional, so they are declared by shape.
+
+/** A client from `createClient()` of node-zookeeper-client 1.1. */
+export interface ZookeeperClient {
+  getState(): object;
+  getSessionId(): Buffer;
+  getSessionTimeout(): number;
+  create(...args: never[]): void;
+  remove(...args: never[]): void;
+  getData(...args: never[]): void;
+  getChildren(...args: never[]): void;
+  transaction(): object;
+  on(event: string, listener: (...args: never[]) => void): unknown;
+  removeListener(event: string, listener: (...args: never[]) => void): unknown;
+}
+
+/** An `ACL` of node-zookeeper-client. */
+export interface ZookeeperAcl {
+  toRecord(): object;
+}
+
+/** The metadata of a node. The library predates BigInt, and represents 64-bit integers as buffers. */
+export interface Stat {
+  readonly czxid: Buffer;
+  readonly ephemeralOwner: Buffer;
+}
+
+type Acls = readonly ZookeeperAcl[] | undefined;
+export type Done<T extends unknown[]> = (error: Error | null | undefined, ...values: T) => void;
+
+/** The client's methods, with the signatures that the store calls. */
+export interface RawClient extends ZookeeperClient {
+  getState(): { readonly code: number };
+  connect(): void;
+  close(): void;
+  create(path: string, data: Buffer | undefined, acl: Acls, mode: number | undefined, done: Done<[path: string]>): void;
+  remove(path: string, version: number, done: Done<[]>): void;
+  getData(path: string, watcher: (() => void) | undefined, done: Done<[data: Buffer | undefined, stat: Stat]>): void;
+  getChildren(path: string, watcher: (() => void) | undefined, done: Done<[children: string[]]>): void;
+  transaction(): { check(path: string, version: number): { commit(done: Done<[unknown]>): void } };
+}
