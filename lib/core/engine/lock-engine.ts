@@ -283,7 +283,7 @@ export class LockEngine implements LockTelemetrySource {
 
   /** Returns the number of callers in this process that wait for the key. */
   localWaiters(backend: Backend, key: string): number {
-    return this.#queuesOf(backend).get(key)?.waiters ?? 0;
+    return this.#queuesOf(backend).get(key)?.waiterCount ?? 0;
   }
 
   /** Tells leaders and candidates to stop. Idempotent. */

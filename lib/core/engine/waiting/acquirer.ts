@@ -118,7 +118,7 @@ export class Acquirer {
   async run(): Promise<void> {
     this.context.pending.add();
     let granted: { readonly lease: Lease; readonly ttl: number } | undefined;
-    let refusals = 0;
+    let polls = 0;
     let failures = 0;
 
     while (granted === undefined && this.#isWanted()) {
@@ -137,7 +137,7 @@ export class Acquirer {
           this.#report({ kind: 'contended', holder: result.holder });
           // After a single attempt there is no pause, so that callers that arrived meanwhile join the store's queue
           // immediately.
-          if (wait) await this.#wakeSignal.sleep(pollDelay(result, refusals++));
+          if (wait) await this.#wakeSignal.sleep(pollDelay(result, polls++));
           continue;
         }
 
@@ -298,8 +298,8 @@ function requireValid(lease: Lease, ttl: number): Lease {
   throw new Error(`the store took longer than the ttl (${ttl} ms) to respond, or lost the key immediately`);
 }
 
-function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, refusals: number): number {
-  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(refusals, POLL_BACKOFF);
+function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false }>, polls: number): number {
+  const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(polls, POLL_BACKOFF);
   const { remaining = Infinity } = holder ?? {};
   return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
 }

@@ -18,8 +18,8 @@ const FRESH_STATUS_MS = 100;
 /**
  * The holders and waiters of one key in one process.
  *
- * Its parts own the state and make the decisions. This class receives the events, and determines the order of what
- * follows from each. Its sections follow a call: the arrival, the request, a grant or a refusal, and the release.
+ * Its parts own the state. This class receives the events, and determines what follows from each, and in which order.
+ * Its sections follow a call: the arrival, the request, a grant or a refusal, and the release.
  *
  * Refusing a waiter, granting a lease and sending a request can all call back into the queue before they return, for
  * example through an event listener that aborts another waiter.
@@ -45,7 +45,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     this.#refusals = new Refusals(context, this.#waiters, this.#requests, this.#leases, this.#history);
   }
 
-  get waiters(): number {
+  get waiterCount(): number {
     return this.#waiters.length;
   }
 
@@ -74,7 +74,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (refusal !== undefined) {
       waiter.reject(refusal);
       // The queue may have been created for this waiter.
-      if (this.waiters === 0) this.#advance();
+      if (this.waiterCount === 0) this.#advance();
       return;
     }
     this.#waiters.push(waiter);
@@ -91,10 +91,10 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   // Request
 
-  /** Brings the requests in line with the waiters and the leases. Called after every change to one of the three. */
+  /** Brings the requests in line with the waiters and the leases. Called after each change that can affect them. */
   #advance(): void {
     const { added, leftOver } = this.#requests.match();
-    const isIdle = this.waiters === 0 && this.#requests.isEmpty && this.#leases.size === 0;
+    const isIdle = this.waiterCount === 0 && this.#requests.isEmpty && this.#leases.size === 0;
     if (isIdle) this.onIdle();
     for (const request of leftOver) this.#withdraw(request);
     // The previous holder's release may have led here, but a request belongs to the trace of its first waiter.
@@ -136,7 +136,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     if (keepsTrying) {
       waiter.onBlocked?.();
     } else {
-      // Its one attempt has failed. A waiter with time left stays in the list.
+      // It may not wait in the store's queue. A waiter with time left stays in the list, for a later request.
       const refusal = this.#refusals.diagnose(waiter);
       this.#withdraw(request);
       if (waiter.isSingleAttempt) for (const each of this.#waiters.groupOf(waiter)) this.#reject(each, refusal);
@@ -275,7 +275,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
     // The next acquisition is sent without waiting for the reply to the release, which saves a round trip.
     this.onLeaseEnded(lease);
     // That acquisition may overtake the release, so it is repeated after the reply.
-    return this.waiters === 0 ? released : released.finally(() => this.#requests.pollNow());
+    return this.waiterCount === 0 ? released : released.finally(() => this.#requests.pollNow());
   }
 
   onLeaseEnded(lease: Lease): void {

@@ -53,13 +53,11 @@ export class Refusals {
     return obstacle.kind === 'contended' ? { ...obstacle, maxWaiters } : obstacle;
   }
 
-  /**
-   * Returns the waiters that exceed their `maxWaiters`, among those that the store has shown to be blocked. Without a
-   * local holder, the first one does not count.
-   */
+  /** Returns the waiters that exceed their `maxWaiters`, among those that the store has shown to be blocked. */
   surplusWaiters(): Waiter[] {
     const undecided = new Set(this.requests.undecidedWaiters);
     const surplus: Waiter[] = [];
+    // Without a local holder, the first waiter takes its place, and is not counted.
     let ahead = this.leases.size === 0 ? -1 : 0;
     for (const waiter of this.waiters.toArray()) {
       if (undecided.has(waiter)) continue;
@@ -91,7 +89,7 @@ export class Refusals {
     return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
   }
 
-  /** Whether the holders of this process are enough to keep the waiter out. */
+  /** Whether the leases of this process, together with its earlier requests, leave no room for the waiter. */
   isTakenLocally(waiter: Waiter): boolean {
     const { leases, requests } = this;
     if (leases.exclusive !== undefined) return true;
@@ -99,7 +97,7 @@ export class Refusals {
     // A barrier that is not exclusive could not get a request, so neither can a waiter behind it.
     const lacksPermit = barrier?.isExclusive === false && requests.requestOf(waiter) === undefined;
     if (!lacksPermit) return false;
-    const holdsAllPermits = !requests.hasModeOf(barrier);
+    const holdsAllPermits = !requests.hasRequestInModeOf(barrier);
     if (holdsAllPermits) return true;
     // Earlier callers have requested the other permits. A single attempt cannot wait for all replies, because a busy
     // semaphore always has a request in flight. One grant since its arrival rules out an outage.

@@ -12,7 +12,7 @@ const MAX_QUEUED_REQUESTS = 8;
  */
 const WINDOW_GROWTH = 3;
 
-/** One acquisition in the store. */
+/** One acquisition in the store. It is not a waiter's `request`, which holds the options of its call. */
 export interface StoreRequest {
   readonly acquirer: Acquirer;
   /** The first waiter of the group that it is matched with. It can change, but only within its mode. */
@@ -36,6 +36,9 @@ interface Changes {
  *
  * Requests are sent in the order of arrival, and none for the waiters behind an exclusive one. A waiter therefore
  * passes an earlier exclusive waiter only with the request of one that has given up.
+ *
+ * The *modes* are exclusive, shared, and each number of permits. Single attempts (`wait: 0`) count as modes of their
+ * own, unless they are exclusive.
  */
 export class StoreRequests {
   /** In the order in which they were sent. One that was withdrawn remains until its acquirer has ended. */
@@ -134,7 +137,7 @@ export class StoreRequests {
   }
 
   /** Whether the waiter's mode has a request, even a withdrawn one. */
-  hasModeOf(waiter: Waiter): boolean {
+  hasRequestInModeOf(waiter: Waiter): boolean {
     return this.#ofMode(waiter).length > 0;
   }
 
@@ -145,8 +148,9 @@ export class StoreRequests {
   }
 
   /**
-   * Returns the acquirer whose status applies to a waiter: the first that has one, of the waiter's mode if it has a
-   * request, or else of the barrier's. It is not the waiter's own, which changes whenever an earlier waiter leaves.
+   * Returns the acquirer whose status applies to a waiter: that of the oldest active request in its mode that has had a
+   * reply. A waiter without a request uses the mode of the barrier. The waiter's own request would not do, because it
+   * changes whenever an earlier waiter leaves.
    */
   statusSourceOf(waiter: Waiter): Acquirer | undefined {
     const served = this.requestOf(waiter) === undefined ? this.#barrier : waiter;
@@ -154,7 +158,7 @@ export class StoreRequests {
     return this.#ofMode(served).find(({ acquirer }) => acquirer.status && !acquirer.stopped)?.acquirer;
   }
 
-  /** Whether the store could grant one more request of the waiter's mode. */
+  /** Whether one more request of the waiter's mode may be sent: the store could grant it, and the window has room. */
   #mayRequest(waiter: Waiter): boolean {
     // Withdrawn requests count: the contract allows only one exclusive acquisition of a key at a time.
     const requests = this.#ofMode(waiter).length;

@@ -69,7 +69,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   readonly isWaiting = true;
   readonly enqueuedAt: number;
   readonly promise: Promise<Hold>;
-  /** Called when the store reports the key as taken or itself as unreachable, and when the wait fails. */
+  /** Called when its request has to wait, because the key is taken or the store is unreachable, and on a refusal. */
   onBlocked: (() => void) | undefined;
 
   readonly #backend: Backend;
@@ -226,7 +226,9 @@ export class Waiter implements Queued<Waiter>, Activity {
     const { clock } = this.context;
     const now = clock.now();
     const refusal = queue.diagnose(this);
-    if (refusal.kind === 'unavailable' && refusal.cause === undefined && now - refusal.silentFor > deferredAt) {
+    const isSilent = refusal.kind === 'unavailable' && refusal.cause === undefined;
+    const isNewSilence = isSilent && now - refusal.silentFor > deferredAt;
+    if (isNewSilence) {
       this.#timer = afterStall(clock, deadline, () => this.#timeOut(queue, deadline, now));
     } else {
       queue.refuse(this, refusal);
