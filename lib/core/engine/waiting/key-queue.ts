@@ -40,7 +40,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
   ) {
     this.#waiters = new WaitList(context.handOff);
     this.#leases = new LocalLeases(context.clock);
-    this.#requests = new StoreRequests(this.#waiters, this.#leases, (waiter) => this.#createRequest(waiter));
+    this.#requests = new StoreRequests(this.#waiters, this.#leases);
     this.#history = new KeyHistory(context.clock, key);
     this.#refusals = new Refusals(context, this.#waiters, this.#requests, this.#leases, this.#history);
   }
@@ -93,7 +93,7 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   /** Brings the requests in line with the waiters and the leases. Called after each change that can affect them. */
   #advance(): void {
-    const { added, leftOver } = this.#requests.match();
+    const { added, leftOver } = this.#requests.match((waiter) => this.#createRequest(waiter));
     const isIdle = this.waiterCount === 0 && this.#requests.isEmpty && this.#leases.size === 0;
     if (isIdle) this.onIdle();
     for (const request of leftOver) this.#withdraw(request);

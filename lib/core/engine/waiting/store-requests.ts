@@ -53,8 +53,6 @@ export class StoreRequests {
   constructor(
     private readonly waiters: WaitList,
     private readonly leases: LocalLeases,
-    /** Creates a request, but does not send it. */
-    private readonly create: (waiter: Waiter) => StoreRequest,
   ) {}
 
   get isEmpty(): boolean {
@@ -85,8 +83,10 @@ export class StoreRequests {
   /**
    * Matches the requests of each mode with its waiters, both in order, and adds the requests that are missing up to the
    * barrier. When a waiter has left, its request thus passes to the next waiter of its mode.
+   *
+   * @param create returns a new request, which has not been sent
    */
-  match(): Changes {
+  match(create: (waiter: Waiter) => StoreRequest): Changes {
     this.#barrier = undefined;
     if (this.waiters.length === 0 && this.isEmpty) this.#window = Infinity;
     const unmatched = this.#requests.filter(({ acquirer }) => !acquirer.stopped);
@@ -96,7 +96,7 @@ export class StoreRequests {
       if (isBehindBarrier && unmatched.length === 0) break;
       const request = takeFirstOfMode(unmatched, waiter);
       if (request !== undefined) request.waiter = waiter;
-      else if (!isBehindBarrier && this.#mayRequest(waiter)) added.push(this.#add(waiter));
+      else if (!isBehindBarrier && this.#mayRequest(waiter)) added.push(this.#add(create(waiter)));
       else this.#barrier ??= waiter;
       if (waiter.isExclusive) this.#barrier ??= waiter;
     }
@@ -171,8 +171,7 @@ export class StoreRequests {
     return limit === Infinity || requests + this.leases.permitsOf(limit) < limit;
   }
 
-  #add(waiter: Waiter): StoreRequest {
-    const request = this.create(waiter);
+  #add(request: StoreRequest): StoreRequest {
     this.#requests.push(request);
     return request;
   }

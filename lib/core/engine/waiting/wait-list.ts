@@ -13,8 +13,8 @@ import type { Waiter } from './waiter.js';
 export class WaitList {
   /** The first waiter of each group. */
   readonly #queue = new Fifo<Waiter>();
-  /** The group of each reader that can share a lease. */
-  readonly #groups = new Map<Waiter, Waiter[]>();
+  /** The group of each reader that can share a lease. Most keys never have one, so it is created for the first. */
+  #groups: Map<Waiter, Waiter[]> | undefined;
   #length = 0;
   #singleAttempts = 0;
 
@@ -39,6 +39,7 @@ export class WaitList {
     if (group === undefined || group.length === 0) this.#queue.push(waiter);
     if (group !== undefined) {
       group.push(waiter);
+      this.#groups ??= new Map();
       this.#groups.set(waiter, group);
     }
     this.#count(waiter, 1);
@@ -46,11 +47,11 @@ export class WaitList {
 
   /** Removes the waiter, and returns whether it was listed. */
   remove(waiter: Waiter): boolean {
-    const group = this.#groups.get(waiter);
+    const group = this.#groups?.get(waiter);
     if (group === undefined) {
       if (!this.#queue.remove(waiter)) return false;
     } else {
-      this.#groups.delete(waiter);
+      this.#groups?.delete(waiter);
       if (group[0] === waiter && group[1] !== undefined) this.#queue.insertBehind(waiter, group[1]);
       this.#queue.remove(waiter);
       group.splice(group.indexOf(waiter), 1);
@@ -60,12 +61,12 @@ export class WaitList {
   }
 
   firstInGroupOf(waiter: Waiter): Waiter {
-    return this.#groups.get(waiter)?.[0] ?? waiter;
+    return this.#groups?.get(waiter)?.[0] ?? waiter;
   }
 
   /** Returns a copy of a waiter's group. */
   groupOf(waiter: Waiter): Waiter[] {
-    return this.#groups.get(waiter)?.slice() ?? [waiter];
+    return this.#groups?.get(waiter)?.slice() ?? [waiter];
   }
 
   /** Returns a copy of the list, from the group of `start` on. */
@@ -79,7 +80,7 @@ export class WaitList {
   #groupFor({ request }: Waiter): Waiter[] | undefined {
     if (!canJoinGroup(request, 1, request, this.limits)) return undefined;
     for (let first = this.#queue.tail; first && limitOf(first.request) === Infinity; first = first.before) {
-      const group = this.#groups.get(first);
+      const group = this.#groups?.get(first);
       if (group !== undefined && canJoinGroup(first.request, group.length, request, this.limits)) return group;
     }
     return [];
