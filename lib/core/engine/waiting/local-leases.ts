@@ -4,7 +4,7 @@ import type { Lease } from '../holding/lease.js';
 interface RetentionListener {
   /** Called when `minHold` ends, unless the lease has been removed. */
   readonly onDue: () => void;
-  /** Called when the lease is lost before that. It no longer keeps local waiters out. */
+  /** Called when the lease is lost before that. It is then no longer `exclusive`, but a permit still counts. */
   readonly onLost: () => void;
 }
 
@@ -20,7 +20,7 @@ export class LocalLeases {
     return this.#leases.size;
   }
 
-  /** The lease that keeps every local waiter out, whatever the store says. */
+  /** While it exists, no exclusive request or single attempt is sent, and the key counts as taken locally. */
   get exclusive(): Lease | undefined {
     return this.#exclusive;
   }

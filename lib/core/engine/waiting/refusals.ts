@@ -94,7 +94,7 @@ export class Refusals {
     const { leases, requests } = this;
     if (leases.exclusive !== undefined) return true;
     const { barrier } = requests;
-    // A barrier that is not exclusive could not get a request, so neither can a waiter behind it.
+    // A barrier that is not exclusive could not get a new request, so neither can a waiter behind it.
     const lacksPermit = barrier?.isExclusive === false && requests.requestOf(waiter) === undefined;
     if (!lacksPermit) return false;
     const holdsAllPermits = !requests.hasRequestInModeOf(barrier);
