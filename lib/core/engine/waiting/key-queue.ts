@@ -93,9 +93,12 @@ export class KeyQueue implements WaiterQueue, HoldQueue {
 
   /** Brings the requests in line with the waiters and the leases. Called after each change that can affect them. */
   #advance(): void {
+    if (this.waiterCount === 0 && this.#requests.isEmpty) {
+      this.#requests.reset();
+      if (this.#leases.size === 0) this.onIdle();
+      return;
+    }
     const { added, leftOver } = this.#requests.match((waiter) => this.#createRequest(waiter));
-    const isIdle = this.waiterCount === 0 && this.#requests.isEmpty && this.#leases.size === 0;
-    if (isIdle) this.onIdle();
     for (const request of leftOver) this.#withdraw(request);
     // The previous holder's release may have led here, but a request belongs to the trace of its first waiter.
     for (const { acquirer, waiter } of added) waiter.caller.run(() => void acquirer.run());

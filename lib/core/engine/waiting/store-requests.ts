@@ -88,7 +88,6 @@ export class StoreRequests {
    */
   match(create: (waiter: Waiter) => StoreRequest): Changes {
     this.#barrier = undefined;
-    if (this.waiters.length === 0 && this.isEmpty) this.#window = Infinity;
     const unmatched = this.#requests.filter(({ acquirer }) => !acquirer.stopped);
     const added: StoreRequest[] = [];
     for (let waiter = this.waiters.head; waiter !== undefined; waiter = waiter.behind) {
@@ -101,6 +100,12 @@ export class StoreRequests {
       if (waiter.isExclusive) this.#barrier ??= waiter;
     }
     return { added, leftOver: unmatched };
+  }
+
+  /** Clears the barrier and opens the window, once no waiter or request is left. */
+  reset(): void {
+    this.#barrier = undefined;
+    this.#window = Infinity;
   }
 
   /** Whether a request may join the store's queue. The others try once, so that all free permits are taken at once. */
