@@ -36,7 +36,7 @@ export class Refusals {
 
   /** Returns the refusal for a wait that ends now. */
   diagnose(waiter: Waiter): Refusal {
-    return this.obstacle(waiter) ?? this.history.explain(waiter, this.requests.unansweredSince);
+    return this.obstacle(waiter) ?? this.history.explain(waiter, this.requests.awaitingReplySince);
   }
 
   /** Returns the refusal for a waiting single attempt, or `undefined` while it may still get the key. */
@@ -57,7 +57,7 @@ export class Refusals {
   surplusWaiters(): Waiter[] {
     const undecided = new Set(this.requests.undecidedWaiters);
     const surplus: Waiter[] = [];
-    // Without a local holder, the first waiter takes its place, and is not counted.
+    // Without a local holder, the first waiter is the next holder, and is not counted.
     let ahead = this.leases.size === 0 ? -1 : 0;
     for (const waiter of this.waiters.toArray()) {
       if (undecided.has(waiter)) continue;
@@ -101,8 +101,8 @@ export class Refusals {
     if (holdsAllPermits) return true;
     // Earlier callers have requested the other permits. A single attempt cannot wait for all replies, because a busy
     // semaphore always has a request in flight. One grant since its arrival rules out an outage.
-    const isUnansweredAttempt = waiter.isSingleAttempt && requests.statusSourceOf(waiter) === undefined;
-    return isUnansweredAttempt && leases.hasGrantSince(waiter.enqueuedAt);
+    const isAttemptWithoutReply = waiter.isSingleAttempt && requests.statusSourceOf(waiter) === undefined;
+    return isAttemptWithoutReply && leases.hasGrantSince(waiter.enqueuedAt);
   }
 
   /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
@@ -160,13 +160,13 @@ export class KeyHistory {
    * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
    * and the store is neither silent nor slower than the wait.
    *
-   * @param unansweredSince the start of the oldest request without a reply. Silence counts from then, even before this
-   *   wait
+   * @param awaitingReplySince the start of the oldest request without a reply. Silence counts from then, even before
+   *   this wait
    */
-  explain(waiter: Waiter, unansweredSince: number): Refusal {
+  explain(waiter: Waiter, awaitingReplySince: number): Refusal {
     const { enqueuedAt, caller } = waiter;
     const now = this.clock.now();
-    const silentSince = Math.min(Math.max(enqueuedAt, this.#takenUntil), unansweredSince);
+    const silentSince = Math.min(Math.max(enqueuedAt, this.#takenUntil), awaitingReplySince);
     const silentFor = now - Math.max(silentSince, this.#grantedAt);
     if (silentFor >= MAX_SILENCE_MS) return { kind: 'unavailable', cause: this.#failure, silentFor };
     const key = this.contendedKeyOf(waiter);

@@ -65,7 +65,7 @@ export class StoreRequests {
   }
 
   /** The time at which the oldest request without a reply was sent; `Infinity` if all have had one. */
-  get unansweredSince(): number {
+  get awaitingReplySince(): number {
     let since = Infinity;
     for (const { acquirer } of this.#requests) {
       if (acquirer.status === undefined) since = Math.min(since, acquirer.updatedAt);
@@ -169,9 +169,9 @@ export class StoreRequests {
     const requests = this.#ofMode(waiter).length;
     const hasExclusiveLease = this.leases.exclusive !== undefined;
     if (waiter.isExclusive) return requests === 0 && !hasExclusiveLease;
-    // A single attempt cannot wait for the end of that lease, nor for the window to grow.
-    const isHeldBack = waiter.isSingleAttempt ? hasExclusiveLease : requests >= this.#window;
-    if (isHeldBack) return false;
+    // A single attempt would fail against that lease. The window does not apply to it, because it cannot wait.
+    if (waiter.isSingleAttempt && hasExclusiveLease) return false;
+    if (!waiter.isSingleAttempt && requests >= this.#window) return false;
     const limit = limitOf(waiter.request);
     return limit === Infinity || requests + this.leases.permitsOf(limit) < limit;
   }

@@ -1,4 +1,4 @@
-// The types of etcd3 and gRPC. The package is optional, so they are declared by shape.
+// The types of etcd3 and gRPC. etcd3 is an optional peer, so they cannot be imported.
 
 /** An `Etcd3` client of etcd3 1.1. */
 export interface EtcdClient {

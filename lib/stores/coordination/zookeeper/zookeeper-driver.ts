@@ -1,4 +1,4 @@
-// The types of node-zookeeper-client. The package is optional, so they are declared by shape.
+// The types of node-zookeeper-client. It is an optional peer, and has none of its own.
 
 /** A client from `createClient()` of node-zookeeper-client 1.1. */
 export interface ZookeeperClient {
