@@ -14,6 +14,7 @@ import {
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import type { IncomingMessage } from 'node:http';
+import { setTimeout } from 'node:timers/promises';
 import request from 'supertest';
 import {
   DistributedLock,
@@ -23,6 +24,7 @@ import {
   LockService,
   LockUnavailableError,
 } from '../../../lib/index.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { TestServices } from '../../support/test-services.js';
@@ -132,15 +134,50 @@ it('the rate limit starts five calls a second across three instances', async () 
   expect(starts[10]! - startedAt).toBeGreaterThan(1_980);
 });
 
+it('a shutdown fails no call that the rate limit would have served', async () => {
+  const { SmsService } = await (
+    runnable(exampleWith('class SmsService '), SCOPE) as () => Promise<Record<string, Type>>
+  )();
+
+  /** Starts a burst of calls in virtual time, and returns how many of them succeed. */
+  async function served(shutsDown: boolean): Promise<number> {
+    const app = await Test.createTestingModule({
+      imports: [LockModule.forRoot({ store: memoryStore() })],
+      providers: [SmsService!, { provide: SmsGateway, useValue: { send: async () => undefined } }],
+    })
+      .setLogger(silent)
+      .compile();
+    await app.init();
+    const calls = Promise.allSettled(Array.from({ length: 200 }, () => app.get(SmsService!).send('hello')));
+    const closing = shutsDown ? app.close() : calls.then(() => app.close());
+    await jest.advanceTimersByTimeAsync(60_000);
+    await closing;
+    return (await calls).filter(({ status }) => status === 'fulfilled').length;
+  }
+
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'setImmediate'] });
+  try {
+    const usually = await served(false);
+    expect(usually).toBeGreaterThanOrEqual(25);
+    expect(await served(true)).toBe(usually);
+  } finally {
+    jest.useRealTimers();
+  }
+});
+
 describe('the optional lock', () => {
   const services = new TestServices();
   afterEach(() => services.close());
 
-  async function optionalLock() {
+  function load() {
     const example = exampleWith('function withOptionalLock');
     const code = `${example.code.replace("'2s'", '0')}return withOptionalLock;`;
     type Recipe = (locks: LockService, key: string, work: () => Promise<unknown>) => Promise<unknown>;
-    const recipe = await (runnable({ ...example, code }, SCOPE) as () => Promise<Recipe>)();
+    return (runnable({ ...example, code }, SCOPE) as () => Promise<Recipe>)();
+  }
+
+  async function optionalLock() {
+    const recipe = await load();
     const store = testLocks();
     const locks = services.start(store);
     return { store, locks, run: (work: () => Promise<unknown>) => recipe(locks, 'fill', work) };
@@ -163,6 +200,26 @@ describe('the optional lock', () => {
     const work = jest.fn(() => Promise.reject(new LockUnavailableError('an inner lock has failed')));
     await expect(run(work)).rejects.toBeInstanceOf(LockUnavailableError);
     expect(work).toHaveBeenCalledTimes(1);
+  });
+
+  it('finishes its work before a shutdown destroys the providers', async () => {
+    const steps: string[] = [];
+    const app = await Test.createTestingModule({
+      imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }) })],
+      providers: [{ provide: Catalog, useValue: { onModuleDestroy: () => steps.push('destroyed') } }],
+    })
+      .setLogger(silent)
+      .compile();
+    await app.init();
+    const recipe = await load();
+    let closing: Promise<void> | undefined;
+    await recipe(app.get(LockService), 'fill', async () => {
+      closing = app.close();
+      await setTimeout(100);
+      steps.push('finished');
+    });
+    await closing;
+    expect(steps).toEqual(['finished', 'destroyed']);
   });
 });
 
