@@ -251,7 +251,8 @@ export class Subscriptions {
       this.#hasWarned = true;
       this.settings.warn(
         `${toLockError(cause, this.connection.address).message.replace(/\.$/, '')}. Notifications do not arrive, so waiters poll, ` +
-          'which is slower. For notifications, the Redis user needs PUBLISH, SUBSCRIBE and the channels of the prefix.',
+          'which is slower. For notifications, the server needs room for one more connection (maxclients), and the ' +
+          'Redis user needs PUBLISH, SUBSCRIBE and the channels of the prefix.',
       );
     }
     const delay = this.#hasWarned ? backoff(this.#retries, REFUSED_BACKOFF) : reconnectDelay(this.#retries + 1);

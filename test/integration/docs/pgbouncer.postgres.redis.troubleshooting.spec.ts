@@ -16,6 +16,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Redis } from 'ioredis';
 import { once } from 'node:events';
+import pg from 'pg';
 import { from, mergeMap, race, throwError } from 'rxjs';
 import request from 'supertest';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
@@ -31,6 +32,7 @@ import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { manualClock, testLocks } from '../../../lib/testing/index.js';
+import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { freePort } from '../../../tools/servers/ports.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -231,6 +233,32 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     },
   ],
   [
+    /unavailable: … within/,
+    async () => {
+      const postgres = await started(PostgresServer.start());
+      const pooler = await started(PgBouncer.start({ target: postgres.url, mode: 'transaction', poolSize: 1 }));
+      const { app } = await startLocks({ store: postgresStore({ connection: pooler.url }) }, route());
+      const client = new pg.Client(pooler.url);
+      await client.connect();
+      cleanUps.push(() => client.end());
+      await client.query('BEGIN');
+      await post(app);
+      expect(printed).toContainEqual(expect.stringMatching(/did not reply|no connection/));
+    },
+  ],
+  [
+    /maxclients/,
+    async () => {
+      const { url } = await started(RedisServer.start());
+      const client = new Redis(url);
+      cleanUps.push(() => client.disconnect());
+      await client.config('SET', 'maxclients', 2);
+      const { locks } = await startLocks({ store: redisStore({ url }) });
+      await locks.withLock(KEY, async () => undefined);
+      await until(() => printed.some((line) => line.includes('Notifications')));
+    },
+  ],
+  [
     /LockReentrancyError/,
     async () => {
       const nested = route(() => locks.withLock(KEY, { wait: '10ms' }, async () => undefined));
@@ -262,6 +290,13 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     async () => {
       const send = await startRefunds();
       for (const timestamp of [1, 2]) await send('/refunds', { timestamp });
+    },
+  ],
+  [
+    /may have run too/,
+    async () => {
+      const app = await start({ imports: [IdempotencyModule.forRoot({ records: memoryRecords() })] });
+      await app.get(IdempotencyService).run('refund:7', { lockTtl: '100ms' }, async () => block(200));
     },
   ],
   [
@@ -343,6 +378,18 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       await startJob(nightlyExport());
       jest.setSystemTime(new Date('2030-01-01T03:02:00Z'));
       await passTick();
+    },
+  ],
+  [
+    /^JOB |^nightly-export /,
+    async () => {
+      const { app, locks, redis } = await startOnRedis();
+      const tick = new Date('2030-01-01T03:00:00Z');
+      const fastClock = jest.spyOn(Date, 'now').mockReturnValue(tick.getTime());
+      await locks.runJob('nightly-export', { tick }, async () => undefined);
+      fastClock.mockRestore();
+      await app.close();
+      print(await cliOutput('jobs', '--url', redis.url));
     },
   ],
   // The warning is only for stores that other processes can reach.
