@@ -1,4 +1,4 @@
-# The package uses private APIs of Nest, the clients and the SQL libraries (docs/reference/private-apis.md). Users get
+# The package uses private APIs of Nest, the clients and the SQL libraries (PRIVATE-APIS.md). Users get
 # their new versions at once, so those must meet our tests early.
 version: 2
 updates:

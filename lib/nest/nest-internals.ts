@@ -1,4 +1,4 @@
-// What this package knows about Nest beyond its public API. docs/reference/private-apis.md gives the reasons, and the
+// What this package knows about Nest beyond its public API. PRIVATE-APIS.md gives the reasons, and the
 // effect if Nest changes it.
 import 'reflect-metadata';
 import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';

@@ -20,7 +20,7 @@ export const OTHER_SQLITE: UnusableReason =
 export const MOCK_ADVICE =
   'If this is a mock, see "Database clients" in docs/guides/testing.md of nestjs-distributed-lock';
 
-/** Creates the error for a missing private member. docs/reference/private-apis.md lists the members. */
+/** Creates the error for a missing private member. PRIVATE-APIS.md lists the members. */
 export function unknownVersion(library: string, testedVersion: string): LockOptionsError {
   return new LockOptionsError(
     `This version of ${library} lacks a private member that the package needs. Use ${library} ${testedVersion}, with which it is tested. ` +

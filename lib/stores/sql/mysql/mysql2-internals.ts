@@ -1,4 +1,4 @@
-// The members of mysql2 that it does not document. docs/reference/private-apis.md says what happens without each.
+// The members of mysql2 that it does not document. PRIVATE-APIS.md says what happens without each.
 import { driverClass } from '../pool/pool-template.js';
 
 export const TESTED_VERSIONS = 'mysql2 3.27';

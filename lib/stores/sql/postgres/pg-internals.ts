@@ -1,4 +1,4 @@
-// The members of pg that it does not document. docs/reference/private-apis.md says what happens without each.
+// The members of pg that it does not document. PRIVATE-APIS.md says what happens without each.
 import type { Socket } from 'node:net';
 
 export const TESTED_VERSIONS = 'pg 8.23';
