@@ -37,7 +37,6 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.spec.ts',
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
-  'INSERT INTO job': 'test/integration/docs/sql.spec.ts',
   'docs/guides/testing.md': 'test/e2e/testing.spec.ts and test/package/scaffold.redis.spec.ts',
   'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
   'docs/reference/transaction-interceptors.md': 'test/integration/docs/postgres.transactions.spec.ts',

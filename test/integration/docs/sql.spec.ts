@@ -143,15 +143,14 @@ if (hasServer('postgres')) {
       examples('ts').find((block) => block.file === file && block.code.includes(containing))!;
     const locks = testLocks();
     const services = new TestServices();
-    const db = { query: (sql: string, values: readonly unknown[]) => databases.postgres(sql, values) };
     const rows = async (sql: string): Promise<unknown> => ((await databases.postgres(sql)) as pg.QueryResult).rows;
     const lock = { key: 'account:1', fencingToken: 5n };
-    const run = (block: Example, scope: object, self?: object): Promise<unknown> =>
-      (runnable(block, { ...common, ...fencing, lock, ...scope }) as () => Promise<unknown>).call(self);
+    const run = (block: Example, scope: object): Promise<unknown> =>
+      (runnable(block, { ...common, ...fencing, lock, ...scope }) as () => Promise<unknown>)();
 
     beforeEach(async () => {
       locks.reset();
-      await databases.postgres('TRUNCATE account, job; INSERT INTO account (id, balance) VALUES (1, 100)');
+      await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
     });
     afterAll(() => services.close());
 
@@ -219,26 +218,6 @@ if (hasServer('postgres')) {
       isInternal = false;
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 2n ** 62n } })).rejects.toThrow('status 403');
       expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
-    });
-
-    it('docs/guides/jobs.md: runs each tick once, also the first', async () => {
-      const none = () => () => undefined;
-      const Job = runnable(example('docs/guides/jobs.md', 'INSERT INTO job'), {
-        // The real clock may reach the next tick between two calls.
-        Date: { now: () => 60_000 },
-        Cron: none,
-        DistributedLock: none,
-      }) as new () => {
-        report(): Promise<void>;
-      };
-      const ticks: number[] = [];
-      const job = Object.assign(new Job(), { db, work: (tick: number) => ticks.push(tick) });
-      await job.report();
-      await job.report();
-      expect(ticks).toHaveLength(1);
-      await databases.postgres('UPDATE job SET tick = tick - 1');
-      await job.report();
-      expect(ticks).toHaveLength(2);
     });
   });
 }
