@@ -82,5 +82,5 @@ function scheduledLockWarning(
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'
       : 'instances that start late run the job again';
-  return `${callSite} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead, or set wait: 0 and minHold.`;
+  return `${callSite} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead.`;
 }
