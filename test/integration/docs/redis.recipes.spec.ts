@@ -68,7 +68,7 @@ async function start(name: string, provide: Type, useValue: object, instances = 
   const isController = name.endsWith('Controller');
   while (apps.length < instances) {
     const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }) })],
+      imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }), wait: '30s' })],
       controllers: isController ? [recipe] : [],
       providers: [{ provide, useValue }, { provide: Redis, useValue: redis }, ...(isController ? [] : [recipe])],
     })
