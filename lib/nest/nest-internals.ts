@@ -33,11 +33,18 @@ const HANDLER_METADATA = [
 /** `PatternHandler.EVENT` of `@nestjs/microservices`. */
 const EVENT_HANDLER = 2;
 
-/** Sets the distance of a module from the root, by which Nest orders the lifecycle hooks of modules. */
+/**
+ * Sets the values by which Nest orders the lifecycle hooks of a module: its distance from the root and, from Nest 12.8
+ * on, its priority, which takes precedence.
+ */
 export function setModuleDistance(modules: ModulesContainer, type: object, distance: number): void {
-  // Unlike an assignment, this does not throw if the property has no setter.
-  for (const module of modules.values())
-    if (Object.is(module.metatype, type)) Reflect.set(module, 'distance', distance);
+  for (const module of modules.values()) {
+    if (!Object.is(module.metatype, type)) continue;
+    // Unlike an assignment, this does not throw if the property has no setter.
+    Reflect.set(module, 'distance', distance);
+    // Just before the first hook, Nest assigns a priority to each module that a global module injects from.
+    Reflect.defineProperty(module, 'hooksPriority', { get: () => distance, set: () => undefined, configurable: true });
+  }
 }
 
 /** Returns the interceptors of a class or a method. */

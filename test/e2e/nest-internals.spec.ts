@@ -14,6 +14,12 @@ afterEach(() => {
 
 it('without the order of modules, a shutdown hook is locked or refused, and the store is closed', async () => {
   jest.spyOn(NestModule.prototype, 'distance', 'set').mockImplementation(() => undefined);
+  const { defineProperty } = Reflect;
+  jest
+    .spyOn(Reflect, 'defineProperty')
+    .mockImplementation(
+      (target, name, descriptor) => name !== 'hooksPriority' && defineProperty(target, name, descriptor),
+    );
   let outcome: unknown;
   @Injectable()
   class Flusher implements OnApplicationShutdown {
