@@ -10,7 +10,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { GracePeriod, untilFinished, type ApplicationState, type ShutdownWait } from '../core/engine/grace-period.js';
 import { systemClock } from '../utils/clock.js';
 import { printable } from '../utils/printable.js';
-import { setModuleDistance } from './nest-internals.js';
+import { setHookPosition } from './nest-internals.js';
 import { RunOnce } from './run-once.js';
 
 const logger = new Logger('LockModule');
@@ -90,16 +90,15 @@ export class Startup {
   }
 }
 
-/** The distance of the sentinel that Nest calls first in each phase. It is known once that phase has begun. */
+/** The position of the sentinel that Nest calls first in each phase. It is known once that phase has begun. */
 class HookOrder {
   firstAtStartup: number | undefined;
   firstAtShutdown: number | undefined;
 }
 
 /**
- * Nest calls a hook on one module after the other, sorted by their distance from the root, in a direction that depends
- * on its version. With one sentinel at each end, the first to be called precedes all other modules, and the second
- * follows them.
+ * Nest calls a hook on one module after the other, in a direction that depends on its version. With one sentinel at
+ * each end of that order, the first to be called precedes all other modules, and the second follows them.
  */
 abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplicationShutdown {
   @Inject(Startup) private readonly startup!: Startup;
@@ -108,14 +107,14 @@ abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplic
 
   constructor(
     modules: ModulesContainer,
-    private readonly distance: number,
+    private readonly position: number,
   ) {
-    setModuleDistance(modules, new.target, distance);
+    setHookPosition(modules, new.target, position);
   }
 
   @RunOnce()
   async onModuleInit(): Promise<void> {
-    const isFirst = (this.order.firstAtStartup ??= this.distance) === this.distance;
+    const isFirst = (this.order.firstAtStartup ??= this.position) === this.position;
     try {
       for (const participant of this.startup.participants) participant[isFirst ? 'beforeInit' : 'afterInit']?.();
     } catch (error) {
@@ -126,7 +125,7 @@ abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplic
   }
 
   async onModuleDestroy(): Promise<void> {
-    this.order.firstAtShutdown ??= this.distance;
+    this.order.firstAtShutdown ??= this.position;
     if (!this.isLast) await this.shutdown.finishCalls('intact');
   }
 
@@ -137,7 +136,7 @@ abstract class SentinelModule implements OnModuleInit, OnModuleDestroy, OnApplic
 
   /** Does not count calls, because Nest 10 and 11 run overlapping shutdowns side by side. */
   private get isLast(): boolean {
-    return this.order.firstAtShutdown !== this.distance;
+    return this.order.firstAtShutdown !== this.position;
   }
 }
 

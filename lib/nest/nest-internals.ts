@@ -34,16 +34,16 @@ const HANDLER_METADATA = [
 const EVENT_HANDLER = 2;
 
 /**
- * Sets the values by which Nest orders the lifecycle hooks of a module: its distance from the root and, from Nest 12.8
- * on, its priority, which takes precedence.
+ * Sets the position of a module in the order of lifecycle hooks. Nest sorts modules by their distance from the root,
+ * and from 12.8 on first by a priority. Both are set to `position`.
  */
-export function setModuleDistance(modules: ModulesContainer, type: object, distance: number): void {
+export function setHookPosition(modules: ModulesContainer, type: object, position: number): void {
   for (const module of modules.values()) {
     if (!Object.is(module.metatype, type)) continue;
     // Unlike an assignment, this does not throw if the property has no setter.
-    Reflect.set(module, 'distance', distance);
-    // Just before the first hook, Nest assigns a priority to each module that a global module injects from.
-    Reflect.defineProperty(module, 'hooksPriority', { get: () => distance, set: () => undefined, configurable: true });
+    Reflect.set(module, 'distance', position);
+    // The setter ignores writes, because Nest overwrites the priority of a module that a global module injects from.
+    Reflect.defineProperty(module, 'hooksPriority', { get: () => position, set: () => undefined, configurable: true });
   }
 }
 
