@@ -9,6 +9,7 @@ import {
   Req,
   UseGuards,
   type INestApplication,
+  type ModuleMetadata,
   type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -61,19 +62,28 @@ afterAll(async () => {
 const exampleWith = (text: string) =>
   examples('ts').find(({ file, code }) => file === 'docs/guides/recipes.md' && code.includes(text))!;
 
+/** Returns the class of that name from the page. */
+async function classNamed(name: string): Promise<Type> {
+  const example = exampleWith(`class ${name} `);
+  return (await (runnable(example, SCOPE) as () => Promise<Record<string, Type>>)())[name]!;
+}
+
+/** The long timeouts keep a busy machine from failing a call. */
+const onRedis = () =>
+  LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }), wait: '30s' });
+
+const compile = (metadata: ModuleMetadata) => Test.createTestingModule(metadata).setLogger(silent).compile();
+
 /** Starts applications with the class of that name from the page, and a mock of its dependency. */
 async function start(name: string, provide: Type, useValue: object, instances = 2): Promise<Type> {
-  const example = exampleWith(`class ${name} `);
-  const recipe = (await (runnable(example, SCOPE) as () => Promise<Record<string, Type>>)())[name]!;
+  const recipe = await classNamed(name);
   const isController = name.endsWith('Controller');
   while (apps.length < instances) {
-    const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }), wait: '30s' })],
+    const module = await compile({
+      imports: [onRedis()],
       controllers: isController ? [recipe] : [],
       providers: [{ provide, useValue }, { provide: Redis, useValue: redis }, ...(isController ? [] : [recipe])],
-    })
-      .setLogger(silent)
-      .compile();
+    });
     const app = module.createNestApplication();
     app.use((request: IncomingMessage, _response: unknown, next: () => void) => {
       const id = Number(request.headers['x-user']);
@@ -135,20 +145,16 @@ it('the rate limit starts five calls a second across three instances', async () 
 });
 
 it('a shutdown fails no call that the rate limit would have served', async () => {
-  const { SmsService } = await (
-    runnable(exampleWith('class SmsService '), SCOPE) as () => Promise<Record<string, Type>>
-  )();
+  const SmsService = await classNamed('SmsService');
 
   /** Starts a burst of calls in virtual time, and returns how many of them succeed. */
   async function served(shutsDown: boolean): Promise<number> {
-    const app = await Test.createTestingModule({
+    const app = await compile({
       imports: [LockModule.forRoot({ store: memoryStore() })],
-      providers: [SmsService!, { provide: SmsGateway, useValue: { send: async () => undefined } }],
-    })
-      .setLogger(silent)
-      .compile();
+      providers: [SmsService, { provide: SmsGateway, useValue: { send: async () => undefined } }],
+    });
     await app.init();
-    const calls = Promise.allSettled(Array.from({ length: 200 }, () => app.get(SmsService!).send('hello')));
+    const calls = Promise.allSettled(Array.from({ length: 200 }, () => app.get(SmsService).send('hello')));
     const closing = shutsDown ? app.close() : calls.then(() => app.close());
     await jest.advanceTimersByTimeAsync(60_000);
     await closing;
@@ -169,7 +175,7 @@ describe('the optional lock', () => {
   const services = new TestServices();
   afterEach(() => services.close());
 
-  function load() {
+  function loadRecipe() {
     const example = exampleWith('function withOptionalLock');
     const code = `${example.code.replace("'2s'", '0')}return withOptionalLock;`;
     type Recipe = (locks: LockService, key: string, work: () => Promise<unknown>) => Promise<unknown>;
@@ -177,7 +183,7 @@ describe('the optional lock', () => {
   }
 
   async function optionalLock() {
-    const recipe = await load();
+    const recipe = await loadRecipe();
     const store = testLocks();
     const locks = services.start(store);
     return { store, locks, run: (work: () => Promise<unknown>) => recipe(locks, 'fill', work) };
@@ -204,14 +210,12 @@ describe('the optional lock', () => {
 
   it('finishes its work before a shutdown destroys the providers', async () => {
     const steps: string[] = [];
-    const app = await Test.createTestingModule({
-      imports: [LockModule.forRoot({ store: redisStore({ url: server.url, commandTimeout: '20s' }) })],
+    const app = await compile({
+      imports: [onRedis()],
       providers: [{ provide: Catalog, useValue: { onModuleDestroy: () => steps.push('destroyed') } }],
-    })
-      .setLogger(silent)
-      .compile();
+    });
     await app.init();
-    const recipe = await load();
+    const recipe = await loadRecipe();
     let closing: Promise<void> | undefined;
     await recipe(app.get(LockService), 'fill', async () => {
       closing = app.close();
