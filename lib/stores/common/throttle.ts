@@ -6,6 +6,14 @@ interface QueuedRequest extends Queued<QueuedRequest> {
   readonly reject: (error: unknown) => void;
 }
 
+interface ThrottleOptions {
+  /**
+   * Whether queued requests are sent in the order of their calls, until a caller gives up. Otherwise the newest goes
+   * first, as a {@link Backlog} needs under overload. Default: `false`.
+   */
+  readonly isOrdered?: boolean;
+}
+
 /**
  * Limits the requests in flight. A request that was passed to a client cannot be recalled: on a slow server, it delays
  * renewals and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
@@ -13,8 +21,13 @@ interface QueuedRequest extends Queued<QueuedRequest> {
 export class Throttle {
   readonly #queue = new Backlog<QueuedRequest>();
   #inFlight = 0;
+  /** Whether a caller has given up since the queue was last empty. */
+  #isOverloaded = false;
 
-  constructor(private readonly limit: number) {}
+  constructor(
+    private readonly limit: number,
+    private readonly options: ThrottleOptions = {},
+  ) {}
 
   /**
    * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
@@ -29,6 +42,8 @@ export class Throttle {
       if (error !== signal?.reason) while (this.#queue.length > 0) this.#next()?.reject(error);
       throw error;
     } finally {
+      // In an ordered queue that grows slowly, callers give up in flight long before one does in the queue.
+      if (signal?.aborted) this.#isOverloaded = true;
       const next = this.#next();
       if (next) next.resolve();
       else this.#inFlight -= 1;
@@ -40,13 +55,19 @@ export class Throttle {
     let stopListening: (() => void) | undefined;
     return new Promise<void>((resolve, reject) => {
       const turn: QueuedRequest = { resolve, reject };
+      if (this.#queue.length === 0) this.#isOverloaded = false;
       this.#queue.push(turn);
-      stopListening = signal && onAbort(signal, () => this.#queue.remove(turn) && reject(signal.reason as Error));
+      const leave = (): void => {
+        if (!this.#queue.remove(turn)) return;
+        this.#isOverloaded = true;
+        reject(signal?.reason as Error);
+      };
+      stopListening = signal && onAbort(signal, leave);
     }).finally(() => stopListening?.());
   }
 
   #next(): QueuedRequest | undefined {
-    const next = this.#queue.next();
+    const next = this.options.isOrdered && !this.#isOverloaded ? this.#queue.head : this.#queue.next();
     if (next) this.#queue.remove(next);
     return next;
   }

@@ -38,6 +38,22 @@ describe.each(['ioredis6', 'redis6'])('the record store with %s', (library) => {
     expect(written).not.toContain(false);
     expect(proxy.accepted).toBe(accepted);
   });
+
+  it('grants a burst in the order of its calls, in which a consumer then runs its messages', async () => {
+    const { client, close } = await clientFamily(library).connect({ url: server.url });
+    cleanUps.push(close);
+    const records = redisRecords({ client, ...TIMEOUTS });
+    cleanUps.push(() => records.close());
+    await records.open();
+    const messages = Array.from({ length: 500 }, (_, index) => `${library}:${index}`);
+    const granted: string[] = [];
+
+    await Promise.all(
+      messages.map((key) => records.acquire(key, 'owner', '', LOCK_TTL_MS).then(() => granted.push(key))),
+    );
+
+    expect(granted).toEqual(messages);
+  });
 });
 
 it.each(['acquire', 'complete'] as const)('a renewal does not wait behind a backlog of %s()', async (method) => {

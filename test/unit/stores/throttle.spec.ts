@@ -1,10 +1,10 @@
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { Throttle } from '../../../lib/stores/common/throttle.js';
+import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 import { nextTurn } from '../../support/time.js';
 
 /** Starts `count` requests on a throttle that admits two. */
-function start(count: number) {
-  const throttle = new Throttle(2);
+function start(count: number, throttle = new Throttle(2)) {
   const sent: number[] = [];
   const requests = Array.from({ length: count }, (_, index) => {
     const controller = new AbortController();
@@ -43,4 +43,40 @@ test("does not fail them with another caller's cancellation", async () => {
   requests[0]!.settle('gone');
   await nextTurn();
   expect(sent).toEqual([0, 1, 2]);
+});
+
+describe('an ordered throttle', () => {
+  const ordered = () => new Throttle(2, { isOrdered: true });
+
+  /** Replies to all requests, and returns the order in which they were sent. */
+  async function finish({ sent, requests }: ReturnType<typeof start>): Promise<number[]> {
+    for (const { settle } of requests) settle();
+    await nextTurn();
+    return sent;
+  }
+
+  test.each([
+    ['in flight', 0, [0, 1, 4, 3, 2]],
+    ['in the queue', 2, [0, 1, 4, 3]],
+  ])('sends the newest first after a caller has given up %s, and the next burst in order', async (_, gone, order) => {
+    const burst = start(5, ordered());
+    burst.requests[gone]!.controller.abort('gone');
+    expect(await finish(burst)).toEqual(order);
+    expect(await finish(start(5, burst.throttle))).toEqual([0, 1, 2, 3, 4]);
+  });
+
+  test.each([1.1, 2, 10])('keeps its rate at %d times its capacity', async (load) => {
+    const [roundTrip, wait, duration] = [100, 500, 20_000];
+    const capacity = 2 / roundTrip;
+    const [fleet, throttle] = [new VirtualFleet(), ordered()];
+    let completed = 0;
+    while (fleet.clock.now() < duration) {
+      const caller = new AbortController();
+      fleet.clock.after(wait, () => caller.abort('gone'));
+      const reply = throttle.run(caller.signal, () => fleet.sleep(roundTrip));
+      fleet.track(reply.then(() => (completed += Number(!caller.signal.aborted))));
+      await fleet.clock.advance(Math.round(1 / (load * capacity)));
+    }
+    expect(completed).toBeGreaterThan(0.8 * capacity * duration);
+  });
 });

@@ -126,7 +126,8 @@ class RedisRecords implements RecordStore {
   readonly name = 'redis';
   onWarning: ((warning: string) => void) | undefined;
   readonly #channel: string;
-  readonly #acquisitions = new Throttle(MAX_IN_FLIGHT);
+  /** In order, because the order of the replies is that in which the calls run, or queue for a lock. */
+  readonly #acquisitions = new Throttle(MAX_IN_FLIGHT, { isOrdered: true });
   readonly #completions = new Throttle(MAX_IN_FLIGHT);
   readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
 
