@@ -20,6 +20,13 @@ const POLL_BACKOFF = { initial: 20, max: 250 };
 const FALLBACK_POLL_MS = 1_000;
 /** How long a call beyond `maxWaiters` waits for the store's reply. */
 const MAX_SURPLUS_WAIT_MS = 1_000;
+/** A grant whose reply has taken more than this fraction of `lockTtl` is renewed before its call starts. */
+const MAX_GRANT_AGE = 1 / 3;
+/**
+ * The fraction of `lockTtl` within which that renewal must be confirmed, because the next follows a third later. A
+ * lower limit would refuse every call over a slow link.
+ */
+const MAX_CONFIRMATION_AGE = 2 / 3;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
@@ -169,17 +176,26 @@ export class CallQueue {
   async #acquire(waiter: QueuedCall): Promise<RecordState | undefined> {
     const { owner, fingerprint, lockTtl, abandon } = waiter.call;
     try {
+      const sentAt = this.clock.now();
       const found = await this.backend.store.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
-      if (found.state !== 'acquired' || !waiter.hasUnconfirmedRequest) return found;
-      // The lease may date from the earlier request, and would then expire before its first renewal.
-      if (await this.backend.store.extend(this.key, owner, lockTtl)) return found;
-      throw new LockStoreError('the lease expired before it was confirmed');
+      const isSlow = this.clock.now() - sentAt > lockTtl * MAX_GRANT_AGE;
+      // After a request without a reply, the lease may date from that request.
+      if (found.state === 'acquired' && (isSlow || waiter.hasUnconfirmedRequest)) await this.#confirm(waiter.call);
+      return found;
     } catch (error) {
       waiter.hasUnconfirmedRequest ||= !isUnsent(error);
       if (this.#waiters.has(waiter)) throw error;
       if (waiter.hasUnconfirmedRequest) abandon();
       return undefined;
     }
+  }
+
+  /** Renews a lease that could expire before its first regular renewal. Rejects if it still could. */
+  async #confirm({ owner, lockTtl }: Call): Promise<void> {
+    const deadline = this.clock.now() + lockTtl * MAX_CONFIRMATION_AGE;
+    const isRenewed = await this.backend.store.extend(this.key, owner, lockTtl);
+    if (!isRenewed || this.clock.now() >= deadline)
+      throw new LockStoreError('the lease expired before it was confirmed');
   }
 
   /** Rejects the single attempts and the surplus calls, or all waiters if a retry cannot help. */

@@ -96,6 +96,40 @@ it('does not run a call whose lease, from a request without a reply, has since b
   expect(await caught(idempotency.run('k', () => 'ran'))).toMatchObject({ code: 'IDEMPOTENCY_CONFLICT' });
 });
 
+describe('a grant whose reply is slow', () => {
+  const LOCK_TTL_MS = 3_000;
+
+  /** Starts an application whose acquisitions and renewals take effect at once, and reply after `delay()` ms. */
+  async function startWithReplies(delay: () => number) {
+    const records = memoryRecords();
+    const [acquire, extend] = [records.acquire.bind(records), records.extend.bind(records)];
+    const delayed = async <T>(reply: Promise<T>) => elapse(delay(), await reply);
+    records.acquire = (...args) => delayed(acquire(...args));
+    const renewal = jest.spyOn(records, 'extend').mockImplementation((...args) => delayed(extend(...args)));
+    const { idempotency } = await start({ records, lockTtl: LOCK_TTL_MS, wait: '1m' });
+    return { idempotency, renewal, askAsRival: () => acquire('k', 'another process', '', LOCK_TTL_MS) };
+  }
+
+  it('starts its call only on a lease that lasts until its first renewal', async () => {
+    const replyDelays = fc.array(fc.nat(1.5 * LOCK_TTL_MS), { minLength: 1, maxLength: 4 });
+    const property = fc.asyncProperty(replyDelays, async (delays) => {
+      const left = [...delays];
+      const { idempotency, askAsRival } = await startWithReplies(() => left.shift() ?? 0);
+      const found = await idempotency.run('k', () => elapse(LOCK_TTL_MS).then(askAsRival));
+      expect(found.state).toBe('in-flight');
+    });
+    await fc.assert(property, { seed: 1, numRuns: 50 });
+  });
+
+  it.each([
+    [0.3, 0],
+    [0.6, 1],
+  ])('runs its call if every round trip takes %d of lockTtl, after %d renewals', async (fraction, renewals) => {
+    const { idempotency, renewal } = await startWithReplies(() => fraction * LOCK_TTL_MS);
+    expect(await idempotency.run('k', () => renewal.mock.calls.length)).toBe(renewals);
+  });
+});
+
 it('frees a key whose request fails only after its caller has given up', async () => {
   const records = memoryRecords();
   const acquire = records.acquire.bind(records);
