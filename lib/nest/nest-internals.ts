@@ -143,8 +143,9 @@ export function isRouteHandler(method: object): boolean {
 
 /** Whether a handler has `@TsRestHandler()` or `@Implement()` of oRPC, each of which binds an interceptor. */
 export function isContractHandler(handler: object): boolean {
-  const names = ['TsRestHandlerInterceptor', 'ImplementInterceptor'];
-  return interceptorsOf(handler).some((each) => typeof each === 'function' && names.includes(each.name));
+  // esbuild can append a number to the name of a class.
+  const names = /^(TsRestHandler|Implement)Interceptor\d*$/;
+  return interceptorsOf(handler).some((each) => typeof each === 'function' && names.test(each.name));
 }
 
 /** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */

@@ -15,8 +15,10 @@ import { oc } from '@orpc/contract';
 import { Implement, implement } from '@orpc/nest';
 import { initContract } from '@ts-rest/core';
 import { TsRestHandler } from '@ts-rest/nest';
+import { buildSync } from 'esbuild';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
+import { resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockService, OnOneInstance, WithoutOverlapping } from '../../lib/index.js';
@@ -168,6 +170,15 @@ describe.each([
       await expect(start([theirs(), dropsMetadata, ours()], router)).rejects.toThrow(advice);
     });
   });
+});
+
+it('refuses @Idempotent() on a handler of ts-rest after esbuild has bundled it, which renames its interceptor', async () => {
+  const outfile = resolve('test/node_modules/.cache/ts-rest-bundle.mjs');
+  const external = ['@nestjs/*', 'rxjs', 'zod'];
+  buildSync({ entryPoints: ['@ts-rest/nest'], outfile, external, bundle: true, platform: 'node', format: 'esm' });
+  const bundle = (await import(outfile)) as { TsRestHandler: typeof TsRestHandler };
+  const theirs = bundle.TsRestHandler(tsContract.pay) as MethodDecorator;
+  await expect(start([theirs, idempotent()], tsRest.implementation)).rejects.toThrow('Move the decorator');
 });
 
 describe('a handler of neither library', () => {
