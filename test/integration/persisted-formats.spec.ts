@@ -357,16 +357,17 @@ if (hasServer('mongodb')) {
     const collections = await client.db().collections();
     const lines: string[] = [];
     for (const collection of collections) {
-      for (const { revision, waiters, ...fields } of await collection.find().toArray()) {
+      for (const { revision, sender, sequence, waiters, ...fields } of await collection.find().toArray()) {
         const queue = waiters && { waiters: JSON.stringify(waiters).replace(/"\d{4}-[^"]+Z"/, '<timestamp>') };
-        lines.push(lineOf(collection.collectionName, { ...fields, revision: typeof revision, ...queue }));
+        const types = { revision: typeof revision, sender: typeof sender, sequence: typeof sequence };
+        lines.push(lineOf(collection.collectionName, { ...fields, ...types, ...queue }));
       }
     }
     expect(masked(lines)).toEqual([
-      'distributed_lock: _id=0x3a385775f833b3bc181be5707e51d9436085814568db7c8581cd49ef3d3b3cef label=web-1 fence=<µs> acquiredAt=<timestamp> key=order:7 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[{"owner":"<token>","until":<timestamp>}]',
-      'distributed_lock: _id=0xd704093e8339734ac82a0a7529324ccbb569061b7289e8196b36fb0d3c5f5280 label=web-1 fence=<µs> acquiredAt=<timestamp> key=<tick>:report:946695600000 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string waiters=[]',
-      'idempotency_record: _id=0x6b5bdb7eb91b82e4c44e7d067ef7c095d3ffb95bce97b584359b4deffc1affdd fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null key=<operation>:["payment:*","payment:8"] owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string',
-      'idempotency_record: _id=0xc7eb5ad0fcc442da9f35ad93e9e06fa93753580dcaf2fc4d26facdf77e9764d7 fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" key=<operation>:["payment:*","payment:7"] owner=null expiresAt=<timestamp> sweepAt=<timestamp> revision=string',
+      'distributed_lock: _id=0x3a385775f833b3bc181be5707e51d9436085814568db7c8581cd49ef3d3b3cef label=web-1 fence=<µs> acquiredAt=<timestamp> key=order:7 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string sender=string sequence=number waiters=[{"owner":"<token>","until":<timestamp>}]',
+      'distributed_lock: _id=0xd704093e8339734ac82a0a7529324ccbb569061b7289e8196b36fb0d3c5f5280 label=web-1 fence=<µs> acquiredAt=<timestamp> key=<tick>:report:946695600000 owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string sender=string sequence=number waiters=[]',
+      'idempotency_record: _id=0x6b5bdb7eb91b82e4c44e7d067ef7c095d3ffb95bce97b584359b4deffc1affdd fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null key=<operation>:["payment:*","payment:8"] owner=<token> expiresAt=<timestamp> sweepAt=<timestamp> revision=string sender=string sequence=number',
+      'idempotency_record: _id=0xc7eb5ad0fcc442da9f35ad93e9e06fa93753580dcaf2fc4d26facdf77e9764d7 fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" key=<operation>:["payment:*","payment:7"] owner=null expiresAt=<timestamp> sweepAt=<timestamp> revision=string sender=string sequence=number',
     ]);
     for (const collection of collections) {
       expect((await collection.indexes())[1]).toMatchObject({ key: { sweepAt: 1 }, expireAfterSeconds: 0 });

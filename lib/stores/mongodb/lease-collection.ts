@@ -21,6 +21,10 @@ interface LeaseDocument {
   expiresAt?: Date | null;
   /** Unique to the last grant or renewal. */
   revision?: string;
+  /** The process that has sent the last grant or renewal. */
+  sender?: string;
+  /** The position of that grant or renewal among those of its sender. */
+  sequence?: number;
   /** The revisions of acquisitions that have had no reply, and must have no effect if they still arrive. */
   cancelled?: string[];
   /** The time at which the TTL index deletes the document. */
@@ -93,12 +97,29 @@ export const isHeldBy = (owner: string): Document => ({ $and: [{ $eq: ['$owner',
 
 const after = (duration: number): Document => ({ $add: [NOW, Math.ceil(duration)] });
 
+/** Identifies this process, because the sequence numbers of two processes cannot be compared. */
+const SENDER = randomUUID();
+let lastSequence = 0;
+
 /**
  * Returns the fields of a lease of `ttl` ms. They always change the document, because a deposed primary reports a
  * write without effect as replicated to a majority.
  */
 export function leaseOf(ttl: number, revision: string = randomUUID()): Document {
-  return { expiresAt: after(ttl), sweepAt: after(ttl + RETENTION_MS), revision };
+  const order = { sender: SENDER, sequence: ++lastSequence };
+  return { expiresAt: after(ttl), sweepAt: after(ttl + RETENTION_MS), revision, ...order };
+}
+
+/**
+ * Returns the update that renews a lease, unless a later one of this process has already been applied.
+ *
+ * `mongos` fixes the time of a command before it forwards it, so a renewal that reaches the shard after a later one
+ * would shorten the lease. The server's times cannot order them, because its clock may have been set back.
+ */
+function renewalOf({ key, owner, ttl }: LeaseRequest): Update {
+  const fields = leaseOf(ttl);
+  const isInOrder = { $or: [{ $ne: ['$sender', SENDER] }, { $lte: ['$sequence', fields['sequence']] }] };
+  return { key, condition: { $and: [isHeldBy(owner), isInOrder] }, fields };
 }
 
 /** The fields that end a lease. */
@@ -182,9 +203,9 @@ export class LeaseCollection<T extends Document> {
 
   /** Renews up to {@link MAX_RENEWALS} leases with one command, and returns for each whether its owner still had it. */
   async renew(leases: readonly LeaseRequest[]): Promise<boolean[]> {
-    const updates = leases.map(({ key, owner, ttl }) => ({ key, condition: isHeldBy(owner), fields: leaseOf(ttl) }));
-    if ((await this.updateAll(updates)) === leases.length) return leases.map(() => true);
-    // The reply has only a count. No lease is ever revived, so those that are still held have been renewed.
+    if ((await this.updateAll(leases.map(renewalOf))) === leases.length) return leases.map(() => true);
+    // The reply has only a count. No lease is ever revived, so those that are still held have been renewed, by this
+    // command or by a later one.
     const filter = { _id: { $in: leases.map(({ key }) => this.#idOf(key)) }, $expr: IS_LIVE };
     const held = await this.#find<LeaseDocument>(filter, leases.length, { key: 1, owner: 1 });
     const owners = new Map(held.map(({ key, owner }) => [key, owner]));

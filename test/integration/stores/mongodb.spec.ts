@@ -141,6 +141,54 @@ describe('an acquisition whose connection breaks', () => {
   });
 });
 
+describe('a renewal', () => {
+  /** Each acquires a key, and returns the function that renews it. */
+  const LEASES: Record<string, (key: string) => Promise<() => Promise<unknown>>> = {
+    async distributed_lock(key) {
+      const store = await locks();
+      const hold = await take(store, key, { ttl: NEVER });
+      return () => store.renew!([{ hold, ttl: NEVER }]);
+    },
+    async idempotency_record(key) {
+      const store = await records();
+      await store.acquire(key, 'owner', '', NEVER);
+      return () => store.extend(key, 'owner', NEVER);
+    },
+  };
+
+  describe.each(Object.entries(LEASES))('in %s', (name, acquire) => {
+    const collection = database.collection(name);
+
+    it('changes nothing if it arrives after a later one of its process', async () => {
+      const key = randomUUID();
+      const renew = await acquire(key);
+      const [held, late] = [proxy.delayNextRequest((bytes) => bytes.includes('updates')), succeeds(renew())];
+      const arrive = await held;
+      await renew();
+      const renewed = await collection.findOne({ key });
+      proxy.cut({ refuse: false });
+      await late;
+      await arrive();
+      expect(await collection.findOne({ key })).toEqual(renewed);
+    });
+
+    it.each([
+      ['another process has sent the last one', { sender: 'another process', sequence: Number.MAX_SAFE_INTEGER }],
+      ['the lease has no sender', { sender: '$$REMOVE', sequence: '$$REMOVE' }],
+      ['the clock was set back by an hour', { expiresAt: { $add: ['$expiresAt', 3_600_000] } }],
+    ])('sets the lease if %s', async (_, fields) => {
+      const key = randomUUID();
+      const renew = await acquire(key);
+      const before = await collection.findOneAndUpdate({ key }, [{ $set: fields }]);
+      await renew();
+      const endsInTime = { $lte: ['$expiresAt', { $add: ['$$NOW', NEVER] }] };
+      expect(await collection.countDocuments({ key, revision: { $ne: before!['revision'] }, $expr: endsInTime })).toBe(
+        1,
+      );
+    });
+  });
+});
+
 it('an acquisition of a record that its clean-up overtakes fails, instead of finding a released record', async () => {
   const [store, key] = [await records({ url: server.url }), randomUUID()];
   await store.acquire(key, 'earlier', 'fingerprint', NEVER);
