@@ -1,10 +1,12 @@
 import { type EventEmitter } from 'node:events';
+import { cp, rename, rm } from 'node:fs/promises';
 import { describe, expect, it, jest } from '@jest/globals';
-import type { IKeyValue } from 'etcd3';
+import { Etcd3, type IKeyValue } from 'etcd3';
 import type { EtcdTxn } from '../../../lib/stores/coordination/etcd/etcd-protocol.js';
 import { failureOf } from '../../support/failure.js';
 import { CountedEtcd } from '../../support/fakes/counted-etcd.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
 import { until } from '../../support/time.js';
@@ -385,4 +387,36 @@ describe('when replies are lost', () => {
     await hold.release();
     expect(await (await granted(waiting)).release()).toBe(true);
   });
+});
+
+it('replaces a session whose epoch has changed since the snapshot from which etcd is restored', async () => {
+  const server = await EtcdServer.start();
+  const [raw, snapshot] = [new Etcd3({ hosts: server.url }), `${server.folder}.snapshot`];
+  ends.push(
+    () => rm(snapshot, { recursive: true, force: true }),
+    () => server.stop(),
+    () => raw.close(),
+  );
+  const client = new CountedEtcd(raw);
+  const store = await open({ client, ...SHORT_TIMEOUT });
+  const engine = new TestEngine(store);
+  ends.push(() => engine.close());
+  const ttl = 120_000;
+  const earlier = await engine.acquire('another key', { ttl });
+  await server.pause();
+  await cp(server.folder, snapshot, { recursive: true });
+  server.resume();
+  // The clean-up of an acquisition that has timed out changes the epoch.
+  const unconfirmed = request(key, { ttl });
+  client.holdBack(Infinity);
+  await failureOf(store.acquire(unconfirmed));
+  client.pass();
+  await store.abandon(key, unconfirmed.owner);
+
+  await server.stop();
+  await rename(snapshot, server.folder);
+  await server.run();
+
+  const later = await engine.acquire(key, { ttl, wait: 20_000 });
+  expect([earlier.checkHeld(), later.checkHeld()]).toEqual([false, true]);
 });

@@ -225,7 +225,13 @@ export class EtcdEntries {
   async #refused(request: EntryRequest, state: EtcdEntryState, reply: EtcdTxnReply): Promise<Entered | undefined> {
     const { session } = state;
     const own = found(reply, 0);
-    session.raiseEpoch(found(reply, 1)?.mod_revision ?? '0');
+    const epoch = found(reply, 1)?.mod_revision ?? '0';
+    if (BigInt(epoch) < BigInt(state.epoch)) {
+      // The session's epoch never decreases, so none of its requests could succeed again.
+      session.endByEtcd();
+      throw new LockStoreError('etcd: the session was deleted, or restored from a snapshot');
+    }
+    session.raiseEpoch(epoch);
     const holder = found(reply, 2);
     if (own === undefined) {
       if (request.wait || holder === undefined) return undefined;
