@@ -27,7 +27,7 @@ export interface MysqlClient extends PooledClient {
 
 /** A pool with the callback API. */
 export interface CallbackPool extends PoolEvents {
-  on(event: 'connection', listener: (connection: MysqlClient) => void): unknown;
+  on(event: 'connection' | 'acquire' | 'release', listener: (connection: MysqlClient) => void): unknown;
   getConnection(done: (error: Error | null, connection: MysqlClient) => void): void;
   end(done: (error?: unknown) => void): void;
 }

@@ -1,3 +1,4 @@
+import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { readNumber, readText } from '../../../sql/results.js';
 import { ClientPool } from '../pool/client-pool.js';
@@ -13,6 +14,8 @@ import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.j
 const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
 const NO_SUCH_THREAD = 1094;
 const CLOSE_TIMEOUT_MS = 1_000;
+/** A NAT gateway may forget an idle connection, and a proxy in between does not forward keep-alives. */
+const MAX_IDLE_MS = 120_000;
 
 /** Checks connections out of the store's mysql2 pool. */
 export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, MysqlConnection> {
@@ -39,6 +42,7 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
     const { config, template } = this.settings.source;
     const pool = template ? (poolLike(template, config) as CallbackPool) : await ownPool(config);
     pool.on('connection', (connection) => this.initialize(connection, this.settings.source, 'connection'));
+    closeWhenIdle(pool);
     return pool;
   }
 
@@ -54,6 +58,16 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
   protected open(client: MysqlClient, lender: Lender): MysqlConnection {
     return new MysqlConnection(client, this.address, lender, this.prepared);
   }
+}
+
+/** Each connection has its own timer: the pool hands out the newest, so regular calls leave the others idle. */
+function closeWhenIdle(pool: CallbackPool): void {
+  const timers = new WeakMap<MysqlClient, Timer>();
+  pool.on('acquire', (client) => timers.get(client)?.cancel());
+  pool.on('release', (client) => {
+    const timer = systemClock.after(MAX_IDLE_MS, () => client.destroy());
+    timers.set(client, timer);
+  });
 }
 
 async function identifySession(run: RunSql, { threadId }: MysqlClient): Promise<SessionId | undefined> {
