@@ -10,6 +10,10 @@ it('a start that fails late is reported, although nothing else keeps the process
   expect(await outputOf('opening.process.ts')).toBe('Error: nobody has connected the client\n'.repeat(2));
 });
 
+it('a failed start on ZooKeeper leaves nothing that keeps the process alive', async () => {
+  expect(await outputOf('reconnecting.process.ts')).toBe('the start has failed\n');
+});
+
 it('an end that takes a while comes to its end, although nothing else keeps the process alive', async () => {
   expect(await outputOf('closing.process.ts')).toContain('what comes after it');
 });

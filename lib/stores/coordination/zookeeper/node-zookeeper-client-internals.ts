@@ -163,11 +163,15 @@ function read(manager: ConnectionManager, readFrame: (chunk: Buffer) => void, ch
 export function kill(client: RawClient): void {
   const manager = managerOf(client);
   manager.connect = () => undefined;
-  manager.onSocketConnected = () => manager.socket?.destroy();
+  const disconnect = (): void => {
+    clearTimeout(manager.connectTimeoutHandler ?? undefined);
+    manager.socket?.destroy();
+  };
+  // An attempt that is already scheduled still opens a socket, and starts its timer.
+  manager.onSocketConnected = disconnect;
   // In this state, the library does not reconnect when the socket closes.
   manager.state = MANAGER_STATE.closing;
-  clearTimeout(manager.connectTimeoutHandler ?? undefined);
-  manager.socket?.destroy();
+  disconnect();
 }
 
 /**
