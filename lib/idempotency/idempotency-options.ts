@@ -7,6 +7,7 @@ import {
   nested,
   optionError,
   readOptions,
+  refuseUnknown,
   requireOptions,
   rules,
   type Duration,
@@ -237,18 +238,29 @@ export function readFingerprint(given: IdempotencyOptions, callSite: string): un
   throw optionError(callSite, `fingerprint is a ${what}, but must be the value to compare`);
 }
 
-/** Validates the other options of a call and merges them with the module defaults. */
-export function readCallOptions(defaults: CallSettings, given: IdempotencyOptions, callSite: string): CallSettings {
+/**
+ * Validates the other options of a call and merges them with the module defaults.
+ *
+ * @param ownNames the options that only `run()` or only the decorator has, which the error for a typo lists too
+ */
+export function readCallOptions(
+  defaults: CallSettings,
+  given: IdempotencyOptions,
+  callSite: string,
+  ownNames: readonly string[] = ['signal'],
+): CallSettings {
   const { fingerprint: _, signal, serialize, deserialize, ...options } = given;
   checkCodec({ serialize, deserialize }, callSite);
   SIGNAL(signal, 'signal', callSite);
   if (Object.keys(options).length === 0) return defaults;
-  const read = readOptions({ callSite, example: CALL_EXAMPLE }, CALL_RULES, options);
+  const shape = { callSite, example: CALL_EXAMPLE };
+  refuseUnknown(options, shape, [...Object.keys(CALL_RULES), 'fingerprint', 'serialize', 'deserialize', ...ownNames]);
+  const read = readOptions(shape, CALL_RULES, options);
   const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
 }
 
 /** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
-  readCallOptions({} as CallSettings, given, callSite);
+  readCallOptions({} as CallSettings, given, callSite, ['name', 'shared']);
 }

@@ -117,6 +117,8 @@ export function idempotentMethodIn(prototype: object | null, name: string): Idem
   return owner ? (Reflect.getOwnMetadata(METADATA, owner, name) as IdempotentMethod | undefined) : undefined;
 }
 
+const EXAMPLE_USES = "@Idempotent('pay:<callback.id>') or, for a key that the client sends, @Idempotent(header(…))";
+
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
@@ -140,7 +142,7 @@ export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),
   options: IdempotentOptions = {},
 ): RefusesVoid & MethodDecorator {
-  refuseBareUse("@Idempotent('pay:<callback.id>')", key);
+  refuseBareUse(EXAMPLE_USES, key);
   const decorator: MethodDecorator = (target, name, descriptor) => {
     const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
     const method = decoratedMethod(use, target, name, descriptor);
@@ -327,6 +329,8 @@ function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
 function checkUse(key: unknown, { method, arity = method.length, callSite }: MethodInfo): void {
   if (idempotentMethodOf(method))
     throw optionError(callSite, 'the method has this decorator twice. Move one to a service method');
+  if (key === undefined || (isObject(key) && !isHeaderKey(key) && !Array.isArray(key)))
+    throw optionError(callSite, `the first argument is ${show(key)}, but must be the key. Write ${EXAMPLE_USES}`);
   if (typeof key === 'string' && !NameTemplate.dependsOnCall(key) && arity > 0) {
     throw optionError(
       callSite,

@@ -179,6 +179,22 @@ it.each<[string, () => unknown[], string]>([
   await expect(async () => start(decorators())).rejects.toThrow(message);
 });
 
+it.each<[string, () => MethodDecorator]>([
+  ['no parentheses', () => Idempotent as never],
+  ['no argument', () => Idempotent(undefined as never)],
+  ['options in place of its key', () => Idempotent({ retain: '1h' } as never)],
+])('shows both kinds of key to a decorator with %s', async (_, decorator) => {
+  await expect(async () => start([decorator()])).rejects.toThrow(/Write @Idempotent\('pay:.*@Idempotent\(header\(/);
+});
+
+it.each(['fingerprint', 'serialize', 'deserialize', 'name', 'shared', 'retain'])(
+  'suggests the option %s for a typo',
+  async (option) => {
+    const decorator = Idempotent('pay:<0>', { [`${option}s`]: true });
+    await expect(async () => start([decorator])).rejects.toThrow(`Did you mean "${option}"?`);
+  },
+);
+
 it('refuses a direct call of a handler with a header key', async () => {
   const payments = await start([Post(), byHeader()]);
   await expect(payments.pay('1')).rejects.toThrow('other code called the method');
