@@ -64,6 +64,20 @@ describe('a request to the store', () => {
       { error: { code: 'LOCK_UNAVAILABLE' }, settledAt: 0 },
     ]);
   });
+
+  it.each<AcquireOptions>([{ permits: 2 }, { mode: 'shared' }])(
+    'is not repeated if the store refuses a writer for good, and the waiter behind it goes on: %j',
+    async (mode) => {
+      acquire.mockRejectedValueOnce(Object.assign(new Error('no permission'), { retryable: false }));
+      const calls = [call({}), call(mode)];
+      await fleet.clock.advance(1_000);
+      expect(calls).toMatchObject([
+        { error: { code: 'LOCK_UNAVAILABLE' }, settledAt: 0 },
+        { value: { held: true }, settledAt: ROUND_TRIP },
+      ]);
+      expect(acquire).toHaveBeenCalledTimes(2);
+    },
+  );
 });
 
 describe('the request of a waiter that gives up', () => {
@@ -216,6 +230,18 @@ describe('a single attempt', () => {
     const calls = [call({ wait: 0 }), call({ mode: 'shared', wait: 0 })];
     await fleet.clock.advance(2 * ROUND_TRIP);
     expect(calls).toMatchObject([{ error: { code: 'LOCK_CONTENDED' } }, { value: { held: true } }]);
+  });
+
+  it('does not inherit a request that waits in the store, when the waiter before it gives up', async () => {
+    await hold(2, { permits: 2 });
+    const waiter = new AbortController();
+    call({ permits: 2, signal: waiter.signal });
+    await fleet.clock.advance(ROUND_TRIP);
+    const attempt = call({ permits: 2, wait: 0 });
+    waiter.abort();
+    await fleet.clock.advance(ROUND_TRIP);
+    expect(attempt.error).toBeInstanceOf(LockContendedError);
+    expect(await entries()).toBe(0);
   });
 
   it('gets its own request while permits may be free, even after another request was blocked', async () => {
