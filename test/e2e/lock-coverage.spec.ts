@@ -5,6 +5,7 @@ import {
   Get,
   Inject,
   Injectable,
+  Sse,
   UseInterceptors,
   type CallHandler,
   type ExecutionContext,
@@ -18,21 +19,28 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import fc from 'fast-check';
 import { AsyncResource } from 'node:async_hooks';
 import {
+  concat,
   concatMap,
   defer,
   firstValueFrom,
   from,
+  identity,
   lastValueFrom,
+  mergeAll,
   mergeMap,
   NEVER,
   of,
+  repeat,
   retry,
+  take,
   tap,
   timeout,
+  timer,
   Observable,
 } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
@@ -55,10 +63,11 @@ describe('a handler among interceptors', () => {
   class Account {
     balance = 0;
     commits = 0;
+    readonly queries = new Gauge();
 
     async deposit(deposit: Deposit): Promise<string> {
       const read = this.balance;
-      await elapse(deposit.duration);
+      await this.queries.run(deposit.duration);
       if (deposit.failures-- > 0) throw new Error('the attempt failed');
       deposit.pending = read + 1;
       return 'deposited';
@@ -101,6 +110,21 @@ describe('a handler among interceptors', () => {
   };
   const TIMEOUT: Intercept = (next) => next.handle().pipe(timeout(25));
 
+  /** How a method returns its work in each shape. */
+  const SHAPES = {
+    promise: (work: Observable<unknown>) => lastValueFrom(work),
+    observable: (work: Observable<unknown>) => work,
+    'promise of an observable': (work: Observable<unknown>) => Promise.resolve(work),
+  };
+  const shapes = fc.constantFrom(...(Object.keys(SHAPES) as (keyof typeof SHAPES)[]));
+
+  /** @param awaits whether the override subscribes to a promised stream even after its own timeout */
+  function streamOf(result: unknown, shape: keyof typeof SHAPES, awaits: boolean): Observable<unknown> {
+    if (shape !== 'promise of an observable') return from(result as Promise<unknown> | Observable<unknown>);
+    const promised = result as Promise<Observable<unknown>>;
+    return awaits ? from(promised.then(lastValueFrom)) : from(promised).pipe(mergeAll());
+  }
+
   const setups = fc.record({
     transaction: fc.constantFrom(...Object.keys(TRANSACTIONS)),
     outside: fc.array(fc.constantFrom('timeout', ...Object.keys(OTHERS)), { maxLength: 3 }),
@@ -109,7 +133,9 @@ describe('a handler among interceptors', () => {
     cuts: fc.tuple(fc.nat(5), fc.nat(5)),
     isLockAbove: fc.boolean(),
     isFromFactory: fc.boolean(),
-    shape: fc.constantFrom('promise', 'observable', 'promise of an observable'),
+    shape: shapes,
+    // The handler overrides the locked method, and calls `super`.
+    override: fc.option(fc.record({ shape: shapes, hasTimeout: fc.boolean(), awaits: fc.boolean() }), { freq: 2 }),
     deposits: fc.array(fc.record({ at: fc.nat(40), duration: fc.nat(40), failures: fc.nat(1) }), {
       minLength: 2,
       maxLength: 4,
@@ -119,7 +145,8 @@ describe('a handler among interceptors', () => {
   it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
     await fc.assert(
       fc.asyncProperty(setups, async (setup) => {
-        const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, deposits } = setup;
+        const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, override, deposits } = setup;
+        fc.pre(!override?.hasTimeout || shape !== 'promise of an observable');
         const account = new Account();
         const all = [
           ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
@@ -135,28 +162,25 @@ describe('a handler among interceptors', () => {
         const globals = all
           .slice(0, first)
           .flatMap((each, index) => (needsInterceptor(index) ? [new LockInterceptor(), each] : [each]));
-        const decorators = [
-          DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' }) as MethodDecorator,
-          UseInterceptors(...all.slice(second)),
-        ];
+        const lock = DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' });
+        const interceptors = UseInterceptors(...all.slice(second));
+        const decorators = override ? [lock] : [lock, interceptors];
 
-        @Injectable()
-        @UseInterceptors(...all.slice(first, second))
-        class Accounts {
+        class Locked {
+          @stack(...(isLockAbove ? decorators : decorators.toReversed()))
           deposit(deposit: Deposit): unknown {
-            const observable = defer(() => account.deposit(deposit));
-            if (shape === 'promise') return account.deposit(deposit);
-            return shape === 'observable' ? observable : Promise.resolve(observable);
+            return SHAPES[shape](defer(() => account.deposit(deposit)));
           }
         }
-        const descriptor = Object.getOwnPropertyDescriptor(Accounts.prototype, 'deposit');
-        const decorated = Reflect.decorate(
-          isLockAbove ? decorators : decorators.toReversed(),
-          Accounts.prototype,
-          'deposit',
-          descriptor,
-        );
-        Object.defineProperty(Accounts.prototype, 'deposit', decorated);
+        class Overriding extends Locked {
+          @interceptors
+          override deposit(deposit: Deposit): unknown {
+            const work = streamOf(super.deposit(deposit), shape, override!.awaits);
+            return SHAPES[override!.shape](work.pipe(override!.hasTimeout ? timeout(20) : identity));
+          }
+        }
+        const Accounts = override ? Overriding : Locked;
+        Reflect.decorate([Injectable(), UseInterceptors(...all.slice(first, second))], Accounts);
 
         const providers: Provider[] = [
           isFromFactory ? { provide: Accounts, useFactory: () => elapse(1, new Accounts()) } : Accounts,
@@ -180,7 +204,9 @@ describe('a handler among interceptors', () => {
           contended: 0,
           isFree: true,
         });
-        if (!outside.includes('timeout')) {
+        // A query that outlasts its lock loses an update too, if it commits by itself.
+        expect(account.queries.most).toBe(1);
+        if (!outside.includes('timeout') && !override?.hasTimeout) {
           // An operator does not see the rejection of an emitted promise.
           const canRetry = [...(transaction === 'emitted' ? [] : outside), ...inside].includes('retry');
           expect(results.map(({ status }) => status === 'fulfilled')).toEqual(
@@ -189,7 +215,7 @@ describe('a handler among interceptors', () => {
         }
         await app.close();
       }),
-      { seed: 1, numRuns: 150 },
+      { seed: 1, numRuns: 400 },
     );
   });
 
@@ -395,8 +421,8 @@ describe('a handler that overrides a locked one', () => {
     return Base;
   }
 
-  async function start(type: Type<{ deposit(): unknown }>, providers: Provider[] = []) {
-    const imports = [lockModule({ wait: '1s' })];
+  async function start(type: Type<{ deposit(): unknown }>, providers: Provider[] = [], store = memoryStore()) {
+    const imports = [lockModule({ store, wait: '1s' })];
     const app = await Test.createTestingModule({ imports, providers: [type, ...providers] })
       .setLogger(silent)
       .compile();
@@ -505,29 +531,68 @@ describe('a handler that overrides a locked one', () => {
     expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([1, 2, 3]);
   });
 
-  it('releases the lock of an endless stream of super as soon as its subscriber leaves', async () => {
-    class Base {
-      @DistributedLock('feed', { endless: true })
-      feed(): Observable<never> {
-        return NEVER;
-      }
-    }
-    class Feeds extends Base {
-      @UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(25)) })
-      override feed(): Observable<never> {
-        return super.feed();
-      }
-    }
-    const app = await Test.createTestingModule({ imports: [lockModule()], providers: [Feeds] })
-      .setLogger(silent)
-      .compile();
-    cleanUps.push(() => app.close());
-    const feeds = app.get(Feeds);
+  describe.each(['observable'] as const)('with a stream of super that is returned as %s', (returns) => {
+    type Stream = Observable<unknown>;
 
-    await expect(app.get(ExternalContextCreator).create(feeds, feeds.feed, 'feed')()).rejects.toThrow('Timeout');
+    interface Setup {
+      readonly source: Stream;
+      readonly endless?: boolean;
+      /** What the override does with the stream. */
+      readonly operator?: (stream: Stream) => Stream;
+      readonly decorators?: MethodDecorator[];
+    }
 
-    await elapse(1);
-    expect(await keysOf(app).free('feed')).toBe(true);
+    /** Starts a handler with an interceptor that times out after 1 s. */
+    async function startWith({ source, endless = false, operator = identity, decorators = [] }: Setup) {
+      const store = memoryStore();
+      class Base {
+        @DistributedLock('account', { returns, endless })
+        deposit(): Stream | Promise<Stream> {
+          return source;
+        }
+      }
+      @UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(1_000)) })
+      class Accounts extends Base {
+        @stack(...decorators)
+        override async deposit(): Promise<Stream> {
+          return operator(await super.deposit());
+        }
+      }
+      const deposit = await start(Accounts, [], store);
+      return { deposit, isFree: async () => (await store.inspect('account')) === undefined };
+    }
+
+    it('keeps the lock for the step in flight after its own timeout, which it does not delay', async () => {
+      const source = defer(async () => (balance = await elapse(100, balance + 1))).pipe(repeat());
+      const { deposit, isFree } = await startWith({ source, operator: timeout(20) });
+      const begun = performance.now();
+      const calls = [deposit(), deposit(), deposit()].map((call) => expect(call).rejects.toThrow('Timeout'));
+
+      await calls[0];
+      expect(performance.now() - begun).toBe(20);
+      await Promise.all([...calls, elapse(1_000)]);
+      expect([balance, await isFree()]).toEqual([3, true]);
+    });
+
+    it('releases the lock when it has taken the values that it needs', async () => {
+      const { deposit, isFree } = await startWith({ source: concat(timer(5), NEVER), operator: take(1) });
+
+      expect(await deposit()).toBe(0);
+      await elapse(1);
+      expect(await isFree()).toBe(true);
+    });
+
+    it.each<[string, Partial<Setup>]>([
+      ['super is endless', { endless: true }],
+      ['its own lock is endless', { decorators: [DistributedLock('feed', { endless: true })] }],
+      ['it has @Sse()', { decorators: [Sse()] }],
+    ])('releases the lock as soon as its subscriber leaves if %s', async (_, setup) => {
+      const { deposit, isFree } = await startWith({ source: NEVER, ...setup });
+
+      await expect(deposit()).rejects.toThrow('Timeout');
+      await elapse(1);
+      expect(await isFree()).toBe(true);
+    });
   });
 });
 
