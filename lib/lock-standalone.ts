@@ -3,7 +3,7 @@ import { GracePeriod, untilFinished } from './core/engine/grace-period.js';
 import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
-import { startRuntime } from './lock-startup.js';
+import { closeRuntime, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 
 const CALL_SITE = 'createLockService()';
@@ -42,16 +42,18 @@ export async function createLockService(options: StandaloneLockOptions): Promise
   const logger = given !== false && loggerRule(given, 'logger', CALL_SITE);
   const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
   if (logger) for (const warning of durationUnitWarnings(moduleOptions, CALL_SITE)) logger.warn(warning);
-  return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout);
+  return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout, logger);
 }
 
 class ClosableLockService extends LockService implements StandaloneLockService {
   readonly #shutdownTimeout: number;
+  readonly #logger: LoggerService | false;
   #closing: Promise<void> | undefined;
 
-  constructor(runtime: LockRuntime, shutdownTimeout: number) {
+  constructor(runtime: LockRuntime, shutdownTimeout: number, logger: LoggerService | false) {
     super(runtime);
     this.#shutdownTimeout = shutdownTimeout;
+    this.#logger = logger;
   }
 
   close(): Promise<void> {
@@ -66,6 +68,6 @@ class ClosableLockService extends LockService implements StandaloneLockService {
     const { engine } = this.runtime;
     // The wait in engine.close() would not end under a test's fake timers.
     await untilFinished([GracePeriod.idle([engine.beginShutdown(this.#shutdownTimeout)])]);
-    await engine.close(0);
+    await closeRuntime(this.runtime, this.#logger);
   }
 }

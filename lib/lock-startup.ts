@@ -3,6 +3,7 @@ import { LockEngine } from './core/engine/lock-engine.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
 import { logLockEvents, publishLockEvents, startupLog } from './nest/event-reporting.js';
+import { printable } from './utils/printable.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
 export async function startRuntime(
@@ -21,4 +22,13 @@ export async function startRuntime(
   }
   if (!lazyConnect) await engine.open({ timeout: startupTimeout, log: logger ? startupLog(logger) : undefined });
   return new LockRuntime(engine, defaults);
+}
+
+/** Closes the engine at the end of a shutdown, with a warning for each job that it cuts off. */
+export function closeRuntime({ engine, jobs }: LockRuntime, logger: LoggerService | false): Promise<void> {
+  if (logger) {
+    for (const key of jobs.takeUnfinished())
+      logger.warn(`The shutdown did not wait for the end of the job "${printable(key)}". Raise shutdownTimeout.`);
+  }
+  return engine.close(0);
 }

@@ -3,7 +3,7 @@ import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { durationUnitWarnings, optionError, requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleExtras, type LockModuleOptions } from './lock-module-options.js';
-import { startRuntime } from './lock-startup.js';
+import { closeRuntime, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
@@ -86,10 +86,9 @@ async function start(
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
-  const { engine } = runtime;
   shutdown.join({
-    begin: () => engine.beginShutdown(options.shutdownTimeout),
-    close: () => engine.close(0).finally(() => ref.close()),
+    begin: () => runtime.engine.beginShutdown(options.shutdownTimeout),
+    close: () => closeRuntime(runtime, logger).finally(() => ref.close()),
   });
   return runtime;
 }

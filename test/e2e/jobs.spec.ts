@@ -627,6 +627,26 @@ describe('the lock of a claimed tick', () => {
   });
 });
 
+describe('a run during the shutdown', () => {
+  const cutOff = 'The shutdown did not wait for the end of the job "report". Raise shutdownTimeout.';
+  const locked = jobWith(cron(), OnOneInstance('report'), WithoutOverlapping('report'));
+
+  it.each<[string, Provider, typeof work, unknown[]]>([
+    ['is logged once if it outlasts shutdownTimeout', Report, () => elapse(MINUTE), [cutOff]],
+    ['causes no warning beside the error for its lost lock', locked, () => elapse(MINUTE), []],
+    ['is not logged if it ends in time', Report, () => elapse(1_000), []],
+    ['is not logged if it fails in time', Report, () => elapse(1_000).then(() => Promise.reject(new Error())), []],
+  ])('%s', async (_, job, run, expected) => {
+    work = run;
+    const app = await instance('a', [job]);
+    await advanceTo(FIRST_TICK + 100);
+    warnings = [];
+    await app.close();
+    await app.close();
+    expect([runs, warnings]).toEqual([['a'], expected]);
+  });
+});
+
 describe('LockService.runJob()', () => {
   it('runs each key once per tick of a CronJob', async () => {
     for (const app of await pair(jobWith(cron()))) {

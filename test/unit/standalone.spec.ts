@@ -1,6 +1,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { createLockService, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
+import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -32,6 +33,16 @@ describe('createLockService()', () => {
     });
     await closing;
     expect(held).toBe(true);
+  });
+
+  it('warns of a job that is still running after shutdownTimeout', async () => {
+    const warn = jest.fn();
+    const locks = await createLockService({ store: memoryStore(), logger: { ...silent, warn } });
+    const run = locks.runJob('report', { tick: new Date() }, () => elapse(60_000));
+    await elapse(1);
+    await locks.close();
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('did not wait for the end of the job "report"'));
+    await run;
   });
 
   it('releases a lock that is still held after shutdownTimeout', async () => {

@@ -18,6 +18,7 @@ export interface ScheduledRun {
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
   readonly #warned = new Set<Backend>();
+  readonly #runsWithoutLock = new Set<LockEventSubject>();
 
   /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
   constructor(
@@ -87,12 +88,25 @@ export class JobRunner {
       engine.events.emit('jobStarted', about);
       return body();
     };
-    if (job.withoutOverlapping === undefined) return engine.runTask(describe(job), start);
+    if (job.withoutOverlapping === undefined) {
+      this.#runsWithoutLock.add(about);
+      return engine.runTask(describe(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
+    }
     const onContended = ({ holder }: ContendedInfo): void =>
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
     // The other instances have skipped a claimed tick, so giving up would lose it.
     const shouldRetry = (): boolean => scheduled?.deadline !== undefined && this.wallClock() < scheduled.deadline;
     return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
+  }
+
+  /**
+   * Returns the keys of the jobs that are running without a lock, and forgets their runs, because a shutdown can be
+   * repeated. A run with a lock is reported by the loss of that lock.
+   */
+  takeUnfinished(): Set<string> {
+    const keys = new Set([...this.#runsWithoutLock].map(({ key }) => key));
+    this.#runsWithoutLock.clear();
+    return keys;
   }
 
   /** Returns the reason to skip the tick, if there is one. */
