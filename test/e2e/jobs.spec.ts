@@ -873,6 +873,24 @@ describe('at start-up', () => {
   });
 });
 
+describe.each<[string, (name?: string) => MethodDecorator, (registry: SchedulerRegistry) => string[]]>([
+  ['@Cron', (name) => Cron(EVERY_MINUTE, name ? { name } : {}), (registry) => [...registry.getCronJobs().keys()]],
+  ['@Interval', (name) => (name ? Interval(name, MINUTE) : Interval(MINUTE)), (registry) => registry.getIntervals()],
+  ['@Timeout', (name) => (name ? Timeout(name, MINUTE) : Timeout(MINUTE)), (registry) => registry.getTimeouts()],
+])('an unnamed %s', (_, schedule, namesIn) => {
+  it('has the same name on every instance, by which monitoring groups its runs', async () => {
+    const instances = await pair(jobWith(schedule(), OnOneInstance()));
+    expect(instances.map((app) => namesIn(app.get(SchedulerRegistry)))).toEqual(Array(2).fill(['Report.run (1)']));
+  });
+
+  it('displaces neither a schedule that is named after its method, nor that of a class with the same name', async () => {
+    const jobs = ['first', 'second'].map((key) => jobWith(schedule(), OnOneInstance(key)));
+    await instance('a', [jobWith(schedule('Report.run')), ...jobs]);
+    await elapse(MINUTE + 100);
+    expect(runs).toHaveLength(3);
+  });
+});
+
 describe('the keys of jobs', () => {
   const start = (...providers: Type[]) => instance('a', providers).catch((error: unknown) => String(error));
 

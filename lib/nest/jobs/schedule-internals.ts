@@ -1,7 +1,6 @@
 // What this package knows about `@nestjs/schedule` beyond its public API. It is matched by structure, because the
 // package is optional.
 import 'reflect-metadata';
-import { randomUUID } from 'node:crypto';
 import type { DiscoveryService } from '@nestjs/core';
 import type { CronJobLike } from '../../core/jobs/cron-internals.js';
 import { rules } from '../../core/options/index.js';
@@ -53,12 +52,12 @@ export function isScheduled(method: object): boolean {
 }
 
 /**
- * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets a random name,
- * as it would from the scheduler, so that it can be found in the registry.
+ * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets `defaultName`,
+ * so that it can be found in the registry. `@nestjs/observe` groups runs by that name, so it must not be random.
  *
  * @returns the schedule, or `undefined` if the metadata is not understood
  */
-export function copySchedule(method: object, replacement: object): DeclaredSchedule | undefined {
+export function copySchedule(method: object, replacement: object, defaultName: string): DeclaredSchedule | undefined {
   const metadata = (key: unknown): unknown => Reflect.getMetadata(key, method);
   for (const key of Reflect.getMetadataKeys(method) as unknown[])
     Reflect.defineMetadata(key, metadata(key), replacement);
@@ -67,13 +66,13 @@ export function copySchedule(method: object, replacement: object): DeclaredSched
   if (type === 'cron') {
     const options = metadata(CRON_OPTIONS) as CronOptions | undefined;
     if (options === undefined) return undefined;
-    const name = options.name || randomUUID();
+    const name = options.name || defaultName;
     Reflect.defineMetadata(CRON_OPTIONS, { ...options, name }, replacement);
     return { type, name, options };
   }
   const options = metadata(TIMER_OPTIONS[type]) as { readonly timeout: number } | undefined;
   if (options === undefined) return undefined;
-  const name = (metadata(NAME) as string | undefined) ?? randomUUID();
+  const name = (metadata(NAME) as string | undefined) ?? defaultName;
   Reflect.defineMetadata(NAME, name, replacement);
   return { type, name, delay: Math.max(1, options.timeout) };
 }

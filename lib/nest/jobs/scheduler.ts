@@ -68,15 +68,28 @@ export function interceptScheduler(
   instances: ReadonlySet<unknown>,
   onScheduled: (job: ScheduledJob) => void,
 ): SchedulerState {
+  const counts = new Map<string, number>();
+  // Of two schedules with one name, the scheduler drops or refuses one. Classes can share a name, and the application
+  // may have given `Class.method` to another schedule, so even the first is numbered.
+  const numbered = (name: string): string => {
+    const count = (counts.get(name) ?? 0) + 1;
+    counts.set(name, count);
+    return `${name} (${count})`;
+  };
   return replaceScheduledMethods(discovery, (instance, name, registry) => {
-    const scheduled = instances.has(instance) ? scheduledJobOf(instance, name, registry) : undefined;
+    const scheduled = instances.has(instance) ? scheduledJobOf(instance, name, registry, numbered) : undefined;
     if (scheduled !== undefined) onScheduled(scheduled);
     return scheduled?.onTimer;
   });
 }
 
 /** Returns `undefined` unless the method is a job and has a schedule that is understood. */
-function scheduledJobOf(instance: object, name: string, registry: SchedulerRegistry): ScheduledJob | undefined {
+function scheduledJobOf(
+  instance: object,
+  name: string,
+  registry: SchedulerRegistry,
+  numbered: (name: string) => string,
+): ScheduledJob | undefined {
   const jobs = Job.allOf(instance, name);
   const job = tickOwner(jobs);
   const method = Reflect.get(instance, name) as Method;
@@ -86,7 +99,7 @@ function scheduledJobOf(instance: object, name: string, registry: SchedulerRegis
     const call = (): unknown => method.apply(instance, args);
     return scheduled.schedule.fire((tick) => (tick === undefined ? call() : runTick(scheduled, tick, call)));
   };
-  const declared = copySchedule(method, onTimer);
+  const declared = copySchedule(method, onTimer, numbered(`${instance.constructor.name}.${name}`));
   if (declared === undefined) return undefined;
   const schedule =
     declared.type === 'cron'
