@@ -106,6 +106,12 @@ function handlerLocksOf(handler: object): readonly LockMetadata[] {
   return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
 }
 
+/** Whether a lock that the scope of a handler keeps is that of a method which the handler overrides. */
+export function isLockOfSuper(handler: object, lockId: symbol): boolean {
+  const isThatLock = ({ id }: LockMetadata): boolean => id === lockId;
+  return !locksOf(handler).some(isThatLock) && handlerLocksOf(handler).some(isThatLock);
+}
+
 /** Whether a method has `@Idempotent()`. */
 export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);

@@ -25,6 +25,7 @@ import {
   firstValueFrom,
   from,
   identity,
+  last,
   lastValueFrom,
   mergeAll,
   mergeMap,
@@ -38,7 +39,7 @@ import {
   timer,
   Observable,
 } from 'rxjs';
-import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.js';
+import { DistributedLock, LockInterceptor, LockService, type LockOptions } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
@@ -57,6 +58,7 @@ describe('a handler among interceptors', () => {
     readonly duration: number;
     /** The number of attempts that fail before one succeeds. */
     failures: number;
+    isRetry?: boolean;
     pending?: number | undefined;
   }
 
@@ -134,6 +136,8 @@ describe('a handler among interceptors', () => {
     isLockAbove: fc.boolean(),
     isFromFactory: fc.boolean(),
     shape: shapes,
+    // Whether the query starts with the call of the method, instead of with the subscription.
+    isEager: fc.boolean(),
     // The handler overrides the locked method, and calls `super`.
     override: fc.option(fc.record({ shape: shapes, hasTimeout: fc.boolean(), awaits: fc.boolean() }), { freq: 2 }),
     deposits: fc.array(fc.record({ at: fc.nat(40), duration: fc.nat(40), failures: fc.nat(1) }), {
@@ -146,7 +150,6 @@ describe('a handler among interceptors', () => {
     await fc.assert(
       fc.asyncProperty(setups, async (setup) => {
         const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, override, deposits } = setup;
-        fc.pre(!override?.hasTimeout || shape !== 'promise of an observable');
         const account = new Account();
         const all = [
           ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
@@ -169,14 +172,18 @@ describe('a handler among interceptors', () => {
         class Locked {
           @stack(...(isLockAbove ? decorators : decorators.toReversed()))
           deposit(deposit: Deposit): unknown {
-            return SHAPES[shape](defer(() => account.deposit(deposit)));
+            const query = () => account.deposit(deposit);
+            return SHAPES[shape](setup.isEager ? from(query()) : defer(query));
           }
         }
         class Overriding extends Locked {
           @interceptors
           override deposit(deposit: Deposit): unknown {
             const work = streamOf(super.deposit(deposit), shape, override!.awaits);
-            return SHAPES[override!.shape](work.pipe(override!.hasTimeout ? timeout(20) : identity));
+            // If nested retries timed out too, they would queue hundreds of attempts.
+            const hasTimeout = override!.hasTimeout && !deposit.isRetry;
+            deposit.isRetry = true;
+            return SHAPES[override!.shape](hasTimeout ? work.pipe(timeout(20)) : work);
           }
         }
         const Accounts = override ? Overriding : Locked;
@@ -531,7 +538,78 @@ describe('a handler that overrides a locked one', () => {
     expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([1, 2, 3]);
   });
 
-  describe.each(['observable'] as const)('with a stream of super that is returned as %s', (returns) => {
+  describe('with an async super that returns an Observable', () => {
+    const query = async () => (balance = await elapse(100, balance + 1));
+
+    function asyncBase(stream: (locks: LockService) => Observable<number>, options: LockOptions = {}) {
+      class Base {
+        @Inject(LockService) private readonly locks!: LockService;
+
+        @DistributedLock('account', options)
+        async deposit(): Promise<Observable<number>> {
+          return stream(this.locks);
+        }
+      }
+      return Base;
+    }
+
+    type Use = (promised: Promise<Observable<number>>) => Observable<number>;
+    it.each<[string, () => Observable<number>, Use, number]>([
+      ['that nobody subscribes to', () => from(query()), (promised) => from(promised).pipe(mergeAll()), 3],
+      [
+        'that it subscribes to at once',
+        () => defer(query).pipe(repeat(2)),
+        (promised) => from(promised.then(lastValueFrom<number>)),
+        6,
+      ],
+      [
+        'that it subscribes to later',
+        () => defer(query),
+        (promised) => from(promised.then((stream) => elapse(5, stream)).then(lastValueFrom<number>)),
+        3,
+      ],
+    ])(
+      'after a timeout during the wait, loses and repeats no step of a stream %s',
+      async (_, stream, use, expected) => {
+        @UseInterceptors(transaction)
+        class Accounts extends asyncBase(stream) {
+          override async deposit(): Promise<Observable<number>> {
+            return use(super.deposit()).pipe(timeout(20));
+          }
+        }
+        const deposit = await start(Accounts);
+
+        await Promise.allSettled([deposit(), deposit(), deposit(), elapse(1_000)]);
+        expect(balance).toBe(expected);
+      },
+    );
+
+    it('can combine the streams of several calls if it holds their key itself', async () => {
+      @UseInterceptors(transaction)
+      class Accounts extends asyncBase(() => defer(query), { reentrant: true }) {
+        @DistributedLock('account')
+        override async deposit(): Promise<Observable<number>> {
+          return concat(await super.deposit(), await super.deposit()).pipe(last());
+        }
+      }
+      const deposit = await start(Accounts);
+
+      expect(await Promise.all([deposit(), deposit(), deposit()])).toEqual([2, 4, 6]);
+    });
+
+    it("fails with onLost: 'throw' after a loss during the stream", async () => {
+      const lose = (locks: LockService) => defer(() => locks.forceRelease('account').then(query));
+      @UseInterceptors(transaction)
+      class Accounts extends asyncBase(lose, { onLost: 'throw' }) {
+        override deposit(): Promise<Observable<number>> {
+          return super.deposit();
+        }
+      }
+      await expect((await start(Accounts))()).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    });
+  });
+
+  describe.each(['observable', 'promise'] as const)('with a stream of super that is returned as %s', (returns) => {
     type Stream = Observable<unknown>;
 
     interface Setup {
@@ -548,7 +626,7 @@ describe('a handler that overrides a locked one', () => {
       class Base {
         @DistributedLock('account', { returns, endless })
         deposit(): Stream | Promise<Stream> {
-          return source;
+          return returns === 'promise' ? Promise.resolve(source) : source;
         }
       }
       @UseInterceptors({ intercept: (_context, next) => next.handle().pipe(timeout(1_000)) })
@@ -572,6 +650,14 @@ describe('a handler that overrides a locked one', () => {
       expect(performance.now() - begun).toBe(20);
       await Promise.all([...calls, elapse(1_000)]);
       expect([balance, await isFree()]).toEqual([3, true]);
+    });
+
+    it('releases the lock if that step fails', async () => {
+      const source = defer(() => elapse(100).then(() => Promise.reject(new Error('the query failed'))));
+      const { deposit, isFree } = await startWith({ source, operator: timeout(20) });
+
+      await expect(deposit()).rejects.toThrow('Timeout');
+      expect([await isFree(), await elapse(100).then(isFree)]).toEqual([false, true]);
     });
 
     it('releases the lock when it has taken the values that it needs', async () => {

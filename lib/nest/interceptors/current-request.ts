@@ -40,7 +40,12 @@ export class CurrentRequest {
    */
   get state(): 'active' | 'abandoned' | 'finished' {
     if (this.#isAbandoned || this.outer?.state === 'abandoned') return 'abandoned';
-    return this.#outcome === 'pending' ? 'active' : 'finished';
+    return this.hasFinished ? 'finished' : 'active';
+  }
+
+  /** Whether the work of this pass has ended, even if it was abandoned before. */
+  get hasFinished(): boolean {
+    return this.#outcome !== 'pending';
   }
 
   /** The outcome of the whole request, which is that of the outermost pass. A timeout makes it an `error`. */

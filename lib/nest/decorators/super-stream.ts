@@ -1,0 +1,74 @@
+import { defer, firstValueFrom, isObservable, Observable, takeWhile, tap } from 'rxjs';
+import type { LockBody } from '../../core/engine/holding/lock.js';
+import { WaitGroup } from '../../utils/wait-group.js';
+import type { CurrentRequest } from '../interceptors/current-request.js';
+
+/**
+ * The Observable to which an async `super` resolves, in a handler that overrides a locked method.
+ *
+ * The handler's scope releases the lock when the override's result has ended. With a `timeout()` in the override, that
+ * can be during a step of this stream, or before `super` has returned it.
+ */
+export class SuperStream {
+  readonly #work = new WaitGroup();
+
+  constructor(
+    private readonly request: CurrentRequest,
+    private readonly logUndelivered: (error: unknown) => void,
+  ) {}
+
+  /**
+   * Runs `body` under the lock, and then keeps the lock for a step in flight. The returned promise does not wait for
+   * that step, because it would delay the error of a timeout.
+   */
+  cover(body: LockBody<unknown>, underLock: (body: LockBody<unknown>) => Promise<unknown>): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      underLock(async (lock) => {
+        const result = await body(lock);
+        if (!this.#work.isIdle) resolve(result);
+        await this.#work.idle();
+        return result;
+      }).then(resolve, reject);
+    });
+  }
+
+  /** Makes a stream remain subscribed until its step in flight has ended. Returns any other result as it is. */
+  track(result: unknown): unknown {
+    if (!isObservable(result)) return result;
+    const tracked = new Observable((subscriber) => {
+      this.#work.add();
+      const steps = result.pipe(
+        tap((value) => subscriber.next(value)),
+        takeWhile(() => !subscriber.closed),
+      );
+      const subscription = steps.subscribe({
+        error: (error: unknown) => (subscriber.closed ? this.logUndelivered(error) : subscriber.error(error)),
+        complete: () => subscriber.complete(),
+      });
+      subscription.add(() => this.#work.done());
+    });
+    return this.request.hasFinished ? this.#ensureSubscription(tracked) : tracked;
+  }
+
+  /**
+   * Awaits the first step of a stream unless the override subscribes in this turn of the event loop: with
+   * `from(query)`, that step is already in flight. A later subscriber receives its outcome, so that it does not run
+   * again, unlocked.
+   */
+  #ensureSubscription(stream: Observable<unknown>): Observable<unknown> {
+    let isSubscribed = false;
+    let firstStep: Promise<unknown> | undefined;
+    this.#work.add();
+    setImmediate(() => {
+      if (!isSubscribed) {
+        firstStep = firstValueFrom(stream, { defaultValue: undefined });
+        firstStep.catch(this.logUndelivered);
+      }
+      this.#work.done();
+    });
+    return defer(() => {
+      isSubscribed = true;
+      return firstStep ?? stream;
+    });
+  }
+}
