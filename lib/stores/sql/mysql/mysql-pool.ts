@@ -1,7 +1,7 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { readNumber, readText } from '../../../sql/results.js';
-import { ClientPool } from '../pool/client-pool.js';
+import { ClientPool, MAX_IDLE_MS } from '../pool/client-pool.js';
 import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';
 import { MysqlConnection } from './mysql-connection.js';
@@ -14,8 +14,6 @@ import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.j
 const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
 const NO_SUCH_THREAD = 1094;
 const CLOSE_TIMEOUT_MS = 1_000;
-/** A NAT gateway may forget an idle connection, and a proxy in between does not forward keep-alives. */
-const MAX_IDLE_MS = 120_000;
 
 /** Checks connections out of the store's mysql2 pool. */
 export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, MysqlConnection> {

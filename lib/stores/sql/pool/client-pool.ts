@@ -29,6 +29,12 @@ const QUEUED_IDENTIFY_TIMEOUT_MS = 30_000;
 /** The idle time before a TCP keep-alive. The system's default is two hours; a NAT gateway may wait only 4 minutes. */
 const KEEP_ALIVE_DELAY_MS = 10_000;
 
+/**
+ * The idle time after which a pool closes its connections. A NAT gateway may forget one after 4 minutes, and a proxy in
+ * between does not forward TCP keep-alives.
+ */
+export const MAX_IDLE_MS = 120_000;
+
 /** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };
 

@@ -3,6 +3,7 @@ import type { Duplex } from 'node:stream';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
+import { MAX_IDLE_MS } from '../pool/client-pool.js';
 import { connectListeners, driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
 import { internalsOf, isClient, socketOf, TESTED_VERSIONS, type PoolInternals } from './pg-internals.js';
 
@@ -68,11 +69,6 @@ interface Pg extends Pick<PoolInternals, 'Client'> {
 
 /** The default of pg's `idleTimeoutMillis`. */
 const DEFAULT_IDLE_TIMEOUT_MS = 10_000;
-/**
- * The idle time after which a pool closes its connections. A NAT gateway may forget one after 4 minutes, and a proxy in
- * between does not forward TCP keep-alives.
- */
-const MAX_IDLE_MS = 120_000;
 
 const installed = optionalPackage(
   'pg',
