@@ -106,7 +106,7 @@ function handlerLocksOf(handler: object): readonly LockMetadata[] {
   return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
 }
 
-/** Whether a lock that the scope of a handler keeps is that of a method which the handler overrides. */
+/** Whether a handler's scope keeps this lock for `super`, as opposed to the handler itself. */
 export function isLockOfSuper(handler: object, lockId: symbol): boolean {
   const isThatLock = ({ id }: LockMetadata): boolean => id === lockId;
   return !locksOf(handler).some(isThatLock) && handlerLocksOf(handler).some(isThatLock);
