@@ -4,7 +4,7 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { examples } from '../support/documentation.js';
-import { nodePackage, pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -21,7 +21,7 @@ beforeAll(() => sandbox.install('.', [nodePackage(22)]));
 
 describe.each([
   ['6.6.17', skipTables],
-  ['7.2.16', ignoreRoutines],
+  [pinnedVersion('@mikro-orm/core@latest'), ignoreRoutines],
 ])('MikroORM %s', (version, onPostgres) => {
   beforeAll(async () => {
     const orm = ['core', 'migrations', 'mysql', 'postgresql'].map((name) => `@mikro-orm/${name}@${version}`);

@@ -3,7 +3,7 @@ import type { MongodbServer } from '../../tools/servers/mongodb-server.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
-import { NEST_VERSIONS, pinned, USER_ENVIRONMENT, type NestMajor, type Sandbox } from './project.js';
+import { nestPackages, pinned, USER_ENVIRONMENT, type NestMajor, type Sandbox } from './project.js';
 
 const VERSIONS = {
   10: ['@nestjs/mongoose@10.0.7', 'mongoose@7.8.17'],
@@ -21,8 +21,7 @@ export function testMongoose(majors: readonly NestMajor[], sandbox: Sandbox, ser
   test.each(majors.map((nest) => [nest, ...VERSIONS[nest]] as const))(
     'Nest %d with %s and %s runs each tick and each callback once in two processes',
     async (nest, integration, orm) => {
-      const { core, schedule } = NEST_VERSIONS[nest];
-      const packages = [integration, orm, `@nestjs/platform-express@${core}`, `@nestjs/schedule@${schedule}`];
+      const packages = [integration, orm, ...nestPackages(nest, 'platform-express', 'schedule')];
       await sandbox.createProject(nest, packages);
       const database = `shop${nest}`;
       const env = { ...USER_ENVIRONMENT, MONGODB_URI: `mongodb://${server.host}/${database}` };

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { examples } from '../support/documentation.js';
-import { nodePackage, pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -15,7 +15,7 @@ afterAll(() => postgres.stop());
 const PRISMA = ['postgres', 'framework', 'family-sql', 'target-postgres', 'toolchain'];
 const PACKAGES = [
   ...['@nestjs/common', '@nestjs/core', 'reflect-metadata', 'rxjs', 'pg', '@types/pg', '@types/node'].map(pinned),
-  ...PRISMA.map((name) => `@prisma/orm-${name}@8.0.1`),
+  ...PRISMA.map((name) => `@prisma/orm-${name}@${pinnedVersion('@prisma/orm-postgres@latest')}`),
   'temporal-polyfill@1',
   nodePackage(24),
 ];

@@ -23,17 +23,28 @@ export const OPTIONAL_PEERS = Object.keys(manifest.peerDependenciesMeta);
 export const NEST_MAJORS = [10, 11, 12] as const;
 export type NestMajor = (typeof NEST_MAJORS)[number];
 
-/** `core` is also the version of `@nestjs/common`, `@nestjs/testing` and `@nestjs/platform-express`. */
-export const NEST_VERSIONS = {
-  10: { core: '10.4.22', schedule: '4.1.2' },
-  11: { core: '11.2.14', schedule: '6.1.3' },
-  12: { core: '12.6.3', schedule: '12.0.4' },
-};
+/** Versions that no workspace installs, each under the range or tag to which `npm run test:latest` raises it. */
+const VERSIONS = JSON.parse(readFileSync('test/package/versions.json', 'utf8')) as Record<string, string>;
 
-/** Returns `name@version` for the version that this repository has installed. */
-export function pinned(name: string): string {
-  const { version } = JSON.parse(readFileSync(`node_modules/${name}/package.json`, 'utf8')) as { version: string };
-  return `${name}@${version}`;
+/** The major version of `@nestjs/schedule` for each older version of Nest. */
+const SCHEDULE_MAJORS = { 10: 4, 11: 6 };
+
+/** @param specifier a key of versions.json, or the name of a package that this repository has installed */
+export function pinnedVersion(specifier: string): string {
+  const installed = () =>
+    JSON.parse(readFileSync(`node_modules/${specifier}/package.json`, 'utf8')) as { version: string };
+  return VERSIONS[specifier] ?? installed().version;
+}
+
+/** Returns `name@version`, with the {@link pinnedVersion}. */
+export function pinned(specifier: string): string {
+  return `${specifier.replace(/@\w+$/, '')}@${pinnedVersion(specifier)}`;
+}
+
+/** Returns `@nestjs/<name>@<version>` for each name. The versions for Nest 12 are those of this repository. */
+export function nestPackages(nest: NestMajor, ...names: string[]): string[] {
+  if (nest === 12) return names.map((name) => pinned(`@nestjs/${name}`));
+  return names.map((name) => pinned(`@nestjs/${name}@${name === 'schedule' ? SCHEDULE_MAJORS[nest] : nest}`));
 }
 
 /** Returns the package that installs a major version of Node.js as `node_modules/node-<major>/bin/node`. */
@@ -108,8 +119,7 @@ export class Sandbox {
 
   /** Creates `nest-<major>` with the tarball, its required peers, `packages`, and the files in consumers/. */
   async createProject(nest: NestMajor, packages: readonly string[], options?: InstallOptions): Promise<void> {
-    const { core } = NEST_VERSIONS[nest];
-    const peers = [`@nestjs/common@${core}`, `@nestjs/core@${core}`, pinned('reflect-metadata'), pinned('rxjs')];
+    const peers = [...nestPackages(nest, 'common', 'core'), pinned('reflect-metadata'), pinned('rxjs')];
     await this.install(`nest-${nest}`, [this.tarball, ...peers, ...packages], options);
     cpSync('test/package/consumers', this.path(`nest-${nest}`), { recursive: true });
   }

@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import ts from 'typescript';
 import { examples } from '../support/documentation.js';
 import {
-  NEST_VERSIONS,
+  nestPackages,
   nodePackage,
   OPTIONAL_PEERS,
   pinned,
@@ -34,8 +34,7 @@ export function useProjects(majors: readonly NestMajor[], nodeMajors: readonly n
     // Installed above the projects, so that all of them find the runners.
     await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...nodeMajors.map(nodePackage)]);
     for (const nest of majors) {
-      const { core, schedule } = NEST_VERSIONS[nest];
-      const packages = [`@nestjs/platform-express@${core}`, `@nestjs/testing@${core}`, `@nestjs/schedule@${schedule}`];
+      const packages = nestPackages(nest, 'platform-express', 'testing', 'schedule');
       await sandbox.createProject(nest, packages, { resolvePeers: true });
     }
   });

@@ -10,13 +10,7 @@ import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { until } from '../support/time.js';
-import { NEST_VERSIONS, pinned, USER_ENVIRONMENT, useSandbox, type NestMajor } from './project.js';
-
-const NEIGHBOURS = {
-  10: ['@nestjs/cqrs@10.2.8', '@nestjs/bullmq@10.2.3', 'bullmq@5.81.6'],
-  11: ['@nestjs/cqrs@11.0.3', '@nestjs/bullmq@11.0.5', 'bullmq@5.81.6'],
-  12: ['@nestjs/cqrs', '@nestjs/bullmq', 'bullmq'].map(pinned),
-};
+import { nestPackages, pinned, USER_ENVIRONMENT, useSandbox, type NestMajor } from './project.js';
 
 /** Nest itself can lose what is in flight between its hooks. A wait after them would lose at least 30. */
 const IN_FLIGHT = 2;
@@ -48,8 +42,8 @@ export function testShutdown(majors: readonly NestMajor[]): void {
   beforeAll(async () => {
     redis = await RedisServer.start();
     for (const nest of majors) {
-      const express = `@nestjs/platform-express@${NEST_VERSIONS[nest].core}`;
-      await sandbox.createProject(nest, [express, pinned('ioredis'), ...NEIGHBOURS[nest]]);
+      const clients = ['ioredis', nest === 12 ? 'bullmq' : 'bullmq@5'].map(pinned);
+      await sandbox.createProject(nest, [...nestPackages(nest, 'platform-express', 'cqrs', 'bullmq'), ...clients]);
     }
   });
   afterAll(() => redis?.stop());

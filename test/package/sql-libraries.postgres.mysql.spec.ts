@@ -9,7 +9,7 @@ import { postgresSchema, postgresStore } from 'nestjs-distributed-lock/postgres'
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { blocksOf } from '../support/documentation.js';
-import { nodePackage, pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 import { PRISMA_SCHEMA, SQL_APPLICATIONS } from './sql-applications.js';
 
 jest.setTimeout(TIMEOUT_MS);
@@ -26,9 +26,11 @@ const PACKAGES = [
   ...['@nestjs/common', '@nestjs/core', 'reflect-metadata', 'rxjs', '@types/node', '@types/pg'].map(pinned),
   ...['pg', 'mysql2', 'knex', 'kysely', 'drizzle-orm', 'typeorm', '@nestjs/typeorm'].map(pinned),
   ...['sequelize', 'sequelize-typescript', '@prisma/client', '@prisma/adapter-pg'].map(pinned),
-  pinned('@prisma/client').replace('@prisma/client', 'prisma'),
-  ...['core', 'decorators', 'postgresql'].map((name) => `@mikro-orm/${name}@7.2.16`),
-  ...['@mikro-orm/nestjs@7.1.0', '@nestjs/sequelize@12.0.0', '@nestjs/config@12.1.1'],
+  `prisma@${pinnedVersion('@prisma/client')}`,
+  ...['core', 'decorators', 'postgresql'].map(
+    (name) => `@mikro-orm/${name}@${pinnedVersion('@mikro-orm/core@latest')}`,
+  ),
+  ...['@mikro-orm/nestjs@latest', '@nestjs/sequelize@12', '@nestjs/config'].map(pinned),
   // For MikroORM 7.
   nodePackage(22),
 ];

@@ -6,7 +6,7 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import {
-  NEST_VERSIONS,
+  nestPackages,
   npm,
   OPTIONAL_PEERS,
   pinned,
@@ -53,8 +53,7 @@ function useProject(folder: string, packages: () => readonly string[]) {
     // Without a lock file, Yarn would look for a project in the parent folders.
     writeFileSync(sandbox.path(folder, 'yarn.lock'), '');
     writeFileSync(sandbox.path(folder, '.yarnrc.yml'), JSON.stringify(settings));
-    const { core } = NEST_VERSIONS[11];
-    const peers = [`@nestjs/common@${core}`, `@nestjs/core@${core}`, pinned('reflect-metadata'), pinned('rxjs')];
+    const peers = [...nestPackages(11, 'common', 'core'), pinned('reflect-metadata'), pinned('rxjs')];
     await yarn('add', `nestjs-distributed-lock@file:${sandbox.tarball}`, ...peers, ...packages());
   });
   return yarn;
