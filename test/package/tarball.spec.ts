@@ -1,11 +1,11 @@
 import { expect, jest, test } from '@jest/globals';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { dirname, join } from 'node:path/posix';
 import { json } from 'node:stream/consumers';
-import { npm, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { npm, pinned, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -33,6 +33,18 @@ test('has no source maps, and no reference to one', () => {
 test('has no script that runs at installation', () => {
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: object };
   expect(Object.keys(scripts).filter((name) => /^(pre|post)?(install|prepare)$/.test(name))).toEqual([]);
+});
+
+test('starts and shuts down on the oldest Nest that its peer range admits', async () => {
+  const { peerDependencies } = JSON.parse(readFileSync('package.json', 'utf8')) as {
+    peerDependencies: Record<string, string>;
+  };
+  const nest = ['@nestjs/common', '@nestjs/core'].map(
+    (name) => `${name}@${/[\d.]+/.exec(peerDependencies[name]!)![0]}`,
+  );
+  await sandbox.install('oldest', [sandbox.tarball, ...nest, pinned('reflect-metadata'), pinned('rxjs')]);
+  cpSync('test/package/consumers/shutdown.mjs', sandbox.path('oldest/shutdown.mjs'));
+  await run(process.execPath, ['shutdown.mjs'], sandbox.path('oldest'));
 });
 
 test('npm publishes the English README as the readme', async () => {
