@@ -1,25 +1,76 @@
 // Simulates a version of Nest that ignores what lib/nest/nest-internals.ts writes.
-import { afterEach, expect, it, jest } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { Module as NestModule } from '@nestjs/core/injector/module.js';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import request from 'supertest';
-import { DistributedLock, LockModule, LockService, LockShutdownError } from '../../lib/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
+import { IdempotencyModule } from '../../lib/idempotency/index.js';
+import { DistributedLock, LockModule, LockService, LockShutdownError, OnOneInstance } from '../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+
+const WARNING = expect.stringContaining('This version of Nest ignores the position of our lifecycle hooks');
 
 afterEach(() => {
   jest.restoreAllMocks();
 });
 
-it('without the order of modules, a shutdown hook is locked or refused, and the store is closed', async () => {
-  jest.spyOn(NestModule.prototype, 'distance', 'set').mockImplementation(() => undefined);
-  const { defineProperty } = Reflect;
+/** Drops what `setHookPosition()` writes to these properties of a module. Nest's own assignments still apply. */
+function ignoreWrites(names: readonly PropertyKey[]): void {
+  const { set, defineProperty } = Reflect;
+  jest.spyOn(Reflect, 'set').mockImplementation((...args) => !names.includes(args[1]) && set(...args));
   jest
     .spyOn(Reflect, 'defineProperty')
-    .mockImplementation(
-      (target, name, descriptor) => name !== 'hooksPriority' && defineProperty(target, name, descriptor),
-    );
+    .mockImplementation((...args) => !names.includes(args[1]) && defineProperty(...args));
+}
+
+describe.each([
+  ['locks', () => LockModule.forRoot({ store: memoryStore() })],
+  ['records', () => IdempotencyModule.forRoot({ records: memoryRecords() })],
+])('the start-up of an application with %s', (_, createModule) => {
+  async function warnings(): Promise<string[]> {
+    const messages: string[] = [];
+    const logger = { ...silent, warn: (message: string) => void messages.push(message) };
+    const app = await Test.createTestingModule({ imports: [createModule()] })
+      .setLogger(logger)
+      .compile();
+    await app.init();
+    await app.close();
+    return messages;
+  }
+
+  it('does not warn of the order of hooks on this version of Nest', async () => {
+    expect(await warnings()).not.toContainEqual(WARNING);
+  });
+
+  it.each([[['hooksPriority']], [['hooksPriority', 'distance']]])('warns if Nest ignores %j', async (names) => {
+    ignoreWrites(names);
+    expect(await warnings()).toContainEqual(WARNING);
+  });
+});
+
+it('without the order of modules, the warning precedes the error of a scheduled job', async () => {
+  ignoreWrites(['hooksPriority']);
+  @Injectable()
+  class Reports {
+    @Cron('0 0 * * *')
+    @OnOneInstance('report')
+    async send(): Promise<void> {}
+  }
+  const warn = jest.fn();
+  const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ store: memoryStore() })];
+  const app = await Test.createTestingModule({ imports, providers: [Reports] })
+    .setLogger({ ...silent, warn })
+    .compile();
+
+  await expect(app.init()).rejects.toThrow('@nestjs/schedule');
+  expect(warn).toHaveBeenCalledWith(WARNING, 'LockModule');
+});
+
+it('without the order of modules, a shutdown hook is locked or refused, and the store is closed', async () => {
+  jest.spyOn(NestModule.prototype, 'distance', 'set').mockImplementation(() => undefined);
+  ignoreWrites(['hooksPriority']);
   let outcome: unknown;
   @Injectable()
   class Flusher implements OnApplicationShutdown {
