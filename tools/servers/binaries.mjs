@@ -98,8 +98,11 @@ export function findChromium() {
 }
 
 const hasMariadb = () => ['mariadbd', 'mariadb-install-db'].every(findBinary);
+// From version 13, the package includes its addon.
 const hasBetterSqlite3 = () =>
-  existsSync(new URL('../../node_modules/better-sqlite3/build/Release/better_sqlite3.node', import.meta.url));
+  ['build/Release/better_sqlite3.node', 'prebuilds'].some((path) =>
+    existsSync(new URL(`../../node_modules/better-sqlite3/${path}`, import.meta.url)),
+  );
 
 const DETECTORS = {
   memory: () => true,

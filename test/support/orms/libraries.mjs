@@ -20,6 +20,7 @@ import postgres from 'postgres';
 import { Sequelize } from 'sequelize';
 import { Sequelize as NestSequelize } from 'sequelize-typescript';
 import { DataSource } from 'typeorm';
+import { driverOptionsOf, IS_MIKRO_ORM_6 } from './mikro-orm-version.mjs';
 import { prismaClient } from './prisma-client.mjs';
 
 const poolSize = ({ connections = 12 }) => connections;
@@ -275,13 +276,14 @@ const onMikroOrm = (MikroORM) => async (address) => {
   const orm = await MikroORM.init({
     dbName,
     ...(!isSqlite && { ...rest, pool: { min: 0, max: poolSize(address) } }),
-    ...(MikroORM === MikroOnMariadb && { driverOptions: { connection: { allowPublicKeyRetrieval: true } } }),
+    ...(MikroORM === MikroOnMariadb && { driverOptions: driverOptionsOf({ allowPublicKeyRetrieval: true }) }),
     entities: [],
     discovery: { warnWhenNoEntities: false },
   });
+  const sqliteOptions = IS_MIKRO_ORM_6 ? { database: orm } : { filename: dbName };
   return {
     db: orm.em,
-    storeOptions: { [isSqlite ? 'database' : 'pool']: orm },
+    storeOptions: isSqlite ? sqliteOptions : { pool: orm },
     transaction: (body) => orm.em.fork().transactional((em) => body(em, (text) => em.execute(text))),
     notTransactions: [orm, orm.em.fork()],
     close: () => orm.close(true),
