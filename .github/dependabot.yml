@@ -51,7 +51,7 @@ updates:
       # These types must stay those of the oldest supported Node.js.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
-      # These versions need Node.js 22, but the tests also run on 20.
+      # These versions need Node.js 22, but the tests also run on 20. `npm run test:latest` covers them.
       - { dependency-name: '@mikro-orm/*', versions: ['>=7'] }
       - { dependency-name: '@photostructure/sqlite', versions: ['>=2'] }
       - { dependency-name: better-sqlite3, versions: ['>=13'] }

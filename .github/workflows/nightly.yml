@@ -26,3 +26,22 @@ jobs:
       - name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
       - run: npm run test:all -- --ci
+
+  latest:
+    name: npm run test:latest
+    # Its result changes without a commit, so a release does not wait for it. A called workflow has its caller's event.
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: lts/*
+          check-latest: true
+          package-manager-cache: false
+      # Provides MySQL 8.4 and MongoDB from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Remove the runner's MySQL, which conflicts with MariaDB
+        run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
+      - run: npm run test:latest

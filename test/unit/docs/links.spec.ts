@@ -6,7 +6,7 @@ import { blocksOf, pages } from '../../support/documentation.js';
 
 /** What the package has, and the site. */
 const PUBLISHED =
-  /^(docs\/.+\.(md|svg|json|png|gif)|(README|README-zh-CN|CONTRIBUTING|CHANGELOG|SECURITY)\.md|LICENSE)$/;
+  /^(docs\/.+\.(md|svg|json|png|gif)|(README|README-zh-CN|CONTRIBUTING|PRIVATE-APIS|CHANGELOG|SECURITY)\.md|LICENSE)$/;
 
 const texts = new Map(pages().map(({ file, text }) => [file, text.replaceAll(/^ *```[^]*?^ *```$/gm, '')]));
 
