@@ -62,6 +62,12 @@ class Orders {
     return `${order.id} under ${this.locks.current()!.key}`;
   }
 
+  @ResolveField(() => String)
+  @DistributedLock('discount:<ctx.headers.user>')
+  async discount(): Promise<string> {
+    return this.locks.current()!.key;
+  }
+
   @Query(() => Int, { nullable: true })
   @DistributedLock('user:<ctx.headers.user>')
   async user(): Promise<number> {
@@ -129,6 +135,14 @@ describe.each([
     });
     return (await response.json()) as { data: unknown; errors?: { message: string; extensions: object }[] };
   };
+
+  it('gives the request to a field resolver, without a warning that it is not a handler', async () => {
+    const headers = { 'content-type': 'application/json', user: 'ann' };
+    expect(await ask('{ order(id: 7) { discount } }', { headers })).toEqual({
+      data: { order: { discount: 'discount:ann' } },
+    });
+    expect(log.warnings).not.toContainEqual(expect.stringContaining('is not a handler'));
+  });
 
   it('runs queries, mutations and field resolvers under the key from their arguments', async () => {
     expect(await ask('mutation { pay(id: 7) { id lock total } }')).toEqual({

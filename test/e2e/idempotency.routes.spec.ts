@@ -97,7 +97,7 @@ class Payments {
   }
 }
 
-@Controller({ host: ':tenant.shop' })
+@Controller({ host: [':tenant.shop', ':tenant.store'] })
 class Tenants {
   @Post('invoice')
   @Idempotent(header('Idempotency-Key', { scope: 'global' }))
@@ -169,6 +169,11 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     for (const _ of [1, 2])
       expect((await post('invoice', { host: 'ann.shop' })).body).toEqual({ tenant: 'ann', run: 1 });
     expect((await post('invoice', { host: 'bob.shop' })).status).toBe(422);
+  });
+
+  it('replays a response on another host of the same tenant', async () => {
+    for (const host of ['ann.shop', 'ann.store'])
+      expect((await post('invoice', { host })).body).toEqual({ tenant: 'ann', run: 1 });
   });
 
   it.each([

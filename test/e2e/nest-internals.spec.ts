@@ -1,6 +1,6 @@
 // Simulates a version of Nest that ignores what lib/nest/nest-internals.ts writes.
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { Controller, Get, Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { Controller, Get, Injectable, type DynamicModule, type OnApplicationShutdown } from '@nestjs/common';
 import { Module as NestModule } from '@nestjs/core/injector/module.js';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
@@ -25,30 +25,43 @@ function ignoreWrites(names: readonly PropertyKey[]): void {
     .mockImplementation((...args) => !names.includes(args[1]) && defineProperty(...args));
 }
 
+async function warningsOf(module: DynamicModule): Promise<string[]> {
+  const messages: string[] = [];
+  const logger = { ...silent, warn: (message: string) => void messages.push(message) };
+  const app = await Test.createTestingModule({ imports: [module] })
+    .setLogger(logger)
+    .compile();
+  await app.init();
+  await app.close();
+  return messages;
+}
+
 describe.each([
   ['locks', () => LockModule.forRoot({ store: memoryStore() })],
   ['records', () => IdempotencyModule.forRoot({ records: memoryRecords() })],
 ])('the start-up of an application with %s', (_, createModule) => {
-  async function warnings(): Promise<string[]> {
-    const messages: string[] = [];
-    const logger = { ...silent, warn: (message: string) => void messages.push(message) };
-    const app = await Test.createTestingModule({ imports: [createModule()] })
-      .setLogger(logger)
-      .compile();
-    await app.init();
-    await app.close();
-    return messages;
-  }
-
   it('does not warn of the order of hooks on this version of Nest', async () => {
-    expect(await warnings()).not.toContainEqual(WARNING);
+    expect(await warningsOf(createModule())).not.toContainEqual(WARNING);
   });
 
   it.each([[['hooksPriority']], [['hooksPriority', 'distance']]])('warns if Nest ignores %j', async (names) => {
     ignoreWrites(names);
-    expect(await warnings()).toContainEqual(WARNING);
+    expect(await warningsOf(createModule())).toContainEqual(WARNING);
   });
 });
+
+it.each([Infinity, -Infinity])(
+  'an application with records warns if Nest ignores only the position %d',
+  async (position) => {
+    const { set, defineProperty } = Reflect;
+    jest.spyOn(Reflect, 'set').mockImplementation((...args) => args[2] !== position && set(...args));
+    jest.spyOn(Reflect, 'defineProperty').mockImplementation((target, name, descriptor) => {
+      const isIgnored = name === 'hooksPriority' && descriptor.get?.() === position;
+      return !isIgnored && defineProperty(target, name, descriptor);
+    });
+    expect(await warningsOf(IdempotencyModule.forRoot({ records: memoryRecords() }))).toContainEqual(WARNING);
+  },
+);
 
 it('without the order of modules, the warning precedes the error of a scheduled job', async () => {
   ignoreWrites(['hooksPriority']);
