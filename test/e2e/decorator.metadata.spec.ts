@@ -129,7 +129,7 @@ describe.each(platforms)('with every other decorator, on %s', (_, { adapter, ope
     })
       .setLogger(silent)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: false });
+    app = module.createNestApplication(adapter(), { logger: false });
     Order.seen.length = 0;
     url = await listen(app);
   });

@@ -111,7 +111,7 @@ describe.each([
     })
       .setLogger(log)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: log });
+    app = module.createNestApplication(adapter(), { logger: log });
     await app.listen(0, '127.0.0.1');
     url = `${await app.getUrl()}/graphql`;
     locks = app.get(LockService);

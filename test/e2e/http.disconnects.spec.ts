@@ -154,7 +154,7 @@ describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open
     })
       .setLogger(silent)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: false });
+    app = module.createNestApplication(adapter(), { logger: false });
     url = await listen(app);
     keys = keysOf(app);
     orders = app.get(Orders);

@@ -119,7 +119,7 @@ describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
     })
       .setLogger(log)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: log });
+    app = module.createNestApplication(adapter(), { logger: log });
     const seen = new Seen(app.getHttpAdapter());
     app.useGlobalFilters(seen);
     url = await listen(app);

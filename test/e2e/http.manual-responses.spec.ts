@@ -149,7 +149,7 @@ describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, o
     })
       .setLogger(log)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: log, forceCloseConnections: true });
+    app = module.createNestApplication(adapter(), { logger: log, forceCloseConnections: true });
     url = await listen(app);
     held = await app.get(LockService).acquire('report');
   });

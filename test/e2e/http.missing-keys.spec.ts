@@ -84,7 +84,7 @@ describe.each(platforms.slice(0, 2))('a request without a usable value for a key
     })
       .setLogger(log)
       .compile();
-    const app = module.createNestApplication(adapter() as never, { logger: log });
+    const app = module.createNestApplication(adapter(), { logger: log });
     cleanUps.push(() => app.close());
     const url = `${await listen(app)}/${path}`;
     const headers = { 'content-type': 'application/json', connection: 'close' };

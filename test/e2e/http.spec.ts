@@ -126,7 +126,7 @@ describe.each([
     })
       .setLogger(silent)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger: false });
+    app = module.createNestApplication(adapter(), { logger: false });
     await app.listen(0, '127.0.0.1');
     url = `http://127.0.0.1:${(app.getHttpServer().address() as AddressInfo).port}`;
     locks = app.get(LockService);

@@ -138,7 +138,7 @@ async function start({ adapter, open }: Platform, interceptors: readonly NestInt
   })
     .setLogger(log)
     .compile();
-  app = module.createNestApplication(adapter() as never, { logger: log });
+  app = module.createNestApplication(adapter(), { logger: log });
   app.useWebSocketAdapter(new IoAdapter(app)).useGlobalInterceptors(...interceptors);
   const url = await listen(app);
   log.warnings.length = 0;

@@ -105,7 +105,7 @@ describe.each([
     })
       .setLogger(logger)
       .compile();
-    app = module.createNestApplication(adapter() as never, { logger, bodyParser });
+    app = module.createNestApplication(adapter(), { logger, bodyParser });
     app.useGlobalInterceptors(new Wrap());
     if (prefix !== undefined) app.setGlobalPrefix(prefix);
     await app.listen(0, '127.0.0.1');

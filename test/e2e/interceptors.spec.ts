@@ -129,7 +129,7 @@ describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on
     const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Orders] })
       .setLogger(silent)
       .compile();
-    app = module.createNestApplication(platform.adapter() as never, { logger: false });
+    app = module.createNestApplication(platform.adapter(), { logger: false });
     url = await listen(app);
     locks = app.get(LockService);
   });

@@ -268,7 +268,7 @@ class Shop {
 describe.each(platforms.slice(0, 2))('a route on %s', (_, { adapter }) => {
   async function serve() {
     const log = new ErrorLog();
-    const app = (await compile({ controllers: [Shop] }, log)).createNestApplication(adapter() as never, {
+    const app = (await compile({ controllers: [Shop] }, log)).createNestApplication(adapter(), {
       logger: log,
     });
     cleanUps.push(() => app.close());

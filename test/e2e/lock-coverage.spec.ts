@@ -797,7 +797,7 @@ describe.each(platforms.slice(0, 2))('on %s', (_, { adapter, open }) => {
     })
       .setLogger(silent)
       .compile();
-    const app = module.createNestApplication(adapter() as never, { logger: false });
+    const app = module.createNestApplication(adapter(), { logger: false });
     return { app, url: await listen(app) };
   }
 

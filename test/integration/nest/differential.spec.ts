@@ -338,7 +338,7 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
   })
     .setLogger(log)
     .compile();
-  const app: INestApplication = module.createNestApplication(adapter() as never, { logger: log });
+  const app: INestApplication = module.createNestApplication(adapter(), { logger: log });
   const tcp: TcpOptions = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } };
   app.connectMicroservice(tcp);
   await app.startAllMicroservices();

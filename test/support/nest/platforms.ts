@@ -1,4 +1,5 @@
 import type { INestApplication } from '@nestjs/common';
+import type { AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { once } from 'node:events';
@@ -24,7 +25,7 @@ export interface Exchange {
 }
 
 export interface Platform {
-  adapter(): object;
+  adapter(): AbstractHttpAdapter;
   open(url: string, path: string): Exchange;
 }
 
