@@ -9,6 +9,7 @@ import { IdempotencyModule } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, LockShutdownError, OnOneInstance } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { ErrorLog } from '../support/nest/application.js';
 
 const WARNING = expect.stringContaining('This version of Nest ignores the position of our lifecycle hooks');
 
@@ -26,14 +27,13 @@ function ignoreWrites(names: readonly PropertyKey[]): void {
 }
 
 async function warningsOf(module: DynamicModule): Promise<string[]> {
-  const messages: string[] = [];
-  const logger = { ...silent, warn: (message: string) => void messages.push(message) };
+  const log = new ErrorLog();
   const app = await Test.createTestingModule({ imports: [module] })
-    .setLogger(logger)
+    .setLogger(log)
     .compile();
   await app.init();
   await app.close();
-  return messages;
+  return log.warnings;
 }
 
 describe.each([
