@@ -16,7 +16,7 @@ const UPGRADED = [
 /** Packages whose later versions have another name. */
 const RENAMED = { '@mikro-orm/better-sqlite': '@mikro-orm/sqlite' };
 
-/** The specs that depend on those packages. The long ones of the stores test the servers and our own algorithms. */
+/** The specs that depend on those packages. Store specs that mainly test a server or an algorithm are left out. */
 const SPECS = [
   'test/(unit|e2e|contract)/',
   'test/integration/(nest|libraries|pools|transaction|process)/',
@@ -48,7 +48,7 @@ function reasonToSkip(release, flags) {
   const { status, stdout } = spawnSync('npm', args, { encoding: 'utf8' });
   const error = status === 0 ? undefined : JSON.parse(stdout).error;
   if (error?.code === 'EBADENGINE') return 'It needs a newer Node.js.';
-  // As while the packages of a monorepo are published one after the other.
+  // One of its dependencies is not in the registry, for example while a monorepo is being published.
   if (error?.code === 'ETARGET') return error.summary;
   return undefined;
 }
@@ -94,7 +94,7 @@ function upgradeWorkspaces() {
   rmSync('package-lock.json');
 }
 
-/** These do not depend on the running Node.js, because their specs install the version that they need. */
+/** Upgrades versions.json without `--engine-strict`, because the package specs install the Node.js that they need. */
 function upgradePackageSpecs() {
   const versions = readJson('test/package/versions.json');
   for (const [specifier, pinned] of Object.entries(versions)) versions[specifier] = upgrade(specifier, pinned);
