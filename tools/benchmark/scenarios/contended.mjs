@@ -21,7 +21,8 @@ export const describeLoad = ({ processes, callers, holdMs }) =>
  * With `arrivals` as the second argument of a turn, the callers do not wait for each other: `perSecond` calls arrive,
  * and each gives up after `waitMs`.
  *
- * @param load the `processes`, the `callers` in each, `holdMs`, and the `durationMs` of a turn
+ * @param load the `processes`, the `callers` in each, `holdMs`, and the `durationMs` of a turn. With `spreadMs`, each
+ *   hold is up to that much shorter or longer, at random
  */
 export const contended = (load) =>
   async function start(contestant, context) {

@@ -1,4 +1,5 @@
 // One of the processes of a contestant in contended.mjs.
+import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openContestant } from '../contestants/index.mjs';
 import { serve } from '../support/worker.mjs';
@@ -10,14 +11,14 @@ async function open({ contestant, context }) {
 }
 
 /** Returns when each call was made and held the key, in ms since `start` on the machine's monotonic clock. */
-async function run({ key, start, durationMs, processes, callers, holdMs, permits, arrivals }) {
+async function run({ key, start, durationMs, processes, callers, holdMs, spreadMs = 0, permits, arrivals }) {
   const now = () => Number(process.hrtime.bigint() - start) / 1e6;
   const calls = [];
 
   async function hold(called) {
     const from = now();
     // After the end, the queue drains without holding.
-    if (holdMs > 0 && from < durationMs) await sleep(holdMs);
+    if (holdMs > 0 && from < durationMs) await sleep(holdMs + randomInt(-spreadMs, spreadMs + 1));
     calls.push({ called, from, to: now() });
   }
 

@@ -7,16 +7,21 @@ export const title = 'Permits, compared with a mutex';
 const LOAD = { processes: 4, callers: 5, holdMs: 10 };
 const PERMITS = 5;
 const STORES = ['redis', 'postgres', 'mysql', 'sqlite', 'etcd', 'zookeeper'];
-const CONTESTANTS = {
-  'redis-semaphore': PEERS['redis-semaphore'],
-  ...Object.fromEntries(STORES.map((store) => [`ours, ${store}`, ours(store)])),
-};
+/** Holds of equal length can all end together, which leaves no waiter in their process for a hand-off. */
+const SPREAD_MS = 9;
+const UNEVEN = `held ${LOAD.holdMs - SPREAD_MS}–${ms(LOAD.holdMs + SPREAD_MS)}`;
+const ROWS = [
+  { name: 'redis-semaphore', contestant: PEERS['redis-semaphore'] },
+  ...STORES.map((store) => ({ name: `ours, ${store}`, contestant: ours(store) })),
+  { name: `redis-semaphore, ${UNEVEN}`, contestant: PEERS['redis-semaphore'], spreadMs: SPREAD_MS },
+  { name: `ours, redis, ${UNEVEN}`, contestant: ours('redis'), spreadMs: SPREAD_MS },
+];
 
 /** Measures each row once, which shows large differences only. Without a spread, it reports no ratios. */
 export async function run(context) {
-  const start = contended({ ...LOAD, durationMs: context.quick ? 300 : 1_000 });
   const rows = [];
-  for (const [name, contestant] of Object.entries(CONTESTANTS)) {
+  for (const { name, contestant, spreadMs } of ROWS) {
+    const start = contended({ ...LOAD, spreadMs, durationMs: context.quick ? 300 : 1_000 });
     for (const { roundTrip, urls } of context.networks) {
       if (contestant.store === 'sqlite' && roundTrip > 0) continue;
       const runner = await start(contestant, { ...context, ...urls });
