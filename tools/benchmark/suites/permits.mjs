@@ -17,7 +17,7 @@ const ROWS = [
   { name: `ours, redis, ${UNEVEN}`, contestant: ours('redis'), spreadMs: SPREAD_MS },
 ];
 
-/** Measures each row once, which shows large differences only. Without a spread, it reports no ratios. */
+/** Measures each row once, which shows large differences only. Without repeated trials, it reports no ratios. */
 export async function run(context) {
   const rows = [];
   for (const { name, contestant, spreadMs } of ROWS) {
