@@ -179,10 +179,7 @@ describe.each(families)('%s: a running master that is replaced', (family) => {
     async () => {
       const process = await fixture.start(family, {}, { options: { reconnectOnError: isReadOnly } });
       await (await process.acquire(key)).release();
-      const old = await set.master();
-      const other = set.nodes.find((node) => node !== old)!;
-      // A manual switchover, which closes no connection.
-      await ask(old.server.port, 'REPLICAOF', '127.0.0.1', String(other.proxy.port));
+      const old = await set.demoteMaster();
       const { error } = await fixture.tryOnce(process, key);
       expect(error).toMatchObject({
         code: 'LOCK_UNAVAILABLE',

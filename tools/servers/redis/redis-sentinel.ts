@@ -83,6 +83,16 @@ export class RedisSentinel {
     return master;
   }
 
+  /** Makes the master a replica without closing a connection. It cannot be promoted until the set is healed. */
+  async demoteMaster(): Promise<RedisSentinelNode> {
+    const master = await this.master();
+    const other = this.nodes.find((node) => node !== master)!;
+    // A stall of this process and its proxies provokes a second failover, which could undo the first.
+    await setPromotable(master, false);
+    await follow(master, other);
+    return master;
+  }
+
   /**
    * Has a replica promoted while the master is well. The old master goes on as a master until its sentinels see to it.
    */
@@ -145,7 +155,7 @@ export class RedisSentinel {
     await this.#complete(count);
   }
 
-  /** Brings back whatever was killed, frozen or held back. */
+  /** Brings back whatever was killed, frozen, demoted or held back. */
   async heal(): Promise<void> {
     await this.#giveUpAfter(CALM);
     this.lag(0);
@@ -156,6 +166,7 @@ export class RedisSentinel {
     const master = await this.master();
     for (const node of [master, ...this.nodes.filter((each) => each !== master)]) {
       if (node.server.pid === 0) await this.restart(node);
+      await setPromotable(node, true);
     }
     await this.waitForReplicas(NODES - 1);
   }
@@ -224,6 +235,12 @@ async function hurry({ port }: RedisSentinelProcess): Promise<void> {
     'ASK-PERIOD',
     '250',
   );
+}
+
+async function setPromotable({ server }: RedisSentinelNode, promotable: boolean): Promise<void> {
+  const set = (): Promise<unknown> => ask(server.port, 'CONFIG', 'SET', 'replica-priority', promotable ? '100' : '0');
+  // A sentinel that reconfigures the node at the same moment closes all its connections.
+  await eventually('the node to take its priority', async () => (await set()) === 'OK');
 }
 
 /** Waits until so many replicas have all that had been written when this was called, whoever is the master by then. */
