@@ -159,23 +159,25 @@ function orderService(key = 'order:<orderId>', options: Pick<LockOptions, 'wait'
 }
 
 /** The decorators are in the order in which they would be written. */
-function invoiceJobs(decorators: readonly MethodDecorator[]) {
+function invoiceJobs(decorators: readonly MethodDecorator[], work?: Gate) {
   const decorate: MethodDecorator = (...args) => void Reflect.decorate([...decorators], ...args);
   @Injectable()
   class InvoiceJobs {
     @decorate
-    async exportInvoices() {}
+    async exportInvoices() {
+      await work?.pass();
+    }
   }
   return InvoiceJobs;
 }
 
 /** Starts instances with one job and one store in memory, in virtual time, ten seconds before 03:00 UTC. */
-async function startJob(decorators: readonly MethodDecorator[], instances = 1) {
+async function startJob(decorators: readonly MethodDecorator[], instances = 1, work?: Gate) {
   jest.useFakeTimers({ now: new Date('2030-01-01T02:59:50Z'), doNotFake: ['nextTick', 'setImmediate'] });
   cleanUps.push(() => jest.useRealTimers());
   const store = testLocks();
   const startOne = () => {
-    const metadata = { imports: [ScheduleModule.forRoot()], providers: [invoiceJobs(decorators)] };
+    const metadata = { imports: [ScheduleModule.forRoot()], providers: [invoiceJobs(decorators, work)] };
     return startLocks({ ...store.options, instance: HOLDER, shutdownTimeout: '1m' }, metadata);
   };
   const first = await startOne();
@@ -353,7 +355,34 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     },
   ],
   [
-    /is shutting down/,
+    /did not wait for the end of the job/,
+    async () => {
+      const work = new Gate();
+      const { app } = await startJob(nightlyExport(), 1, work);
+      await passTick();
+      await Promise.all([app.close(), jest.advanceTimersByTimeAsync(180_000)]);
+      work.open();
+    },
+  ],
+  [
+    /LockShutdownError/,
+    async () => {
+      const preparation = new Gate();
+      let forgotten!: Promise<void>;
+      class Flusher {
+        async onApplicationShutdown() {
+          await locks.withLock(KEY, async () => undefined);
+          forgotten = preparation.pass().then(() => locks.withLock(KEY, async () => undefined));
+        }
+      }
+      const { app, locks } = await startLocks({ shutdownTimeout: '8s' }, { providers: [Flusher] });
+      await app.close();
+      preparation.open();
+      print(await failureOf(forgotten));
+    },
+  ],
+  [
+    /Its ticks run only/,
     async () => {
       const { app, locks } = await startJob(nightlyExport());
       const work = new Gate();
