@@ -9,6 +9,7 @@ import {
   SHARED,
   type LockMode,
   type LockStore,
+  type QueueStatus,
   type StoreHold,
 } from '../../../lib/core/contract/index.js';
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/holding/hand-off.js';
@@ -87,6 +88,8 @@ async function opened(store: LockStore): Promise<LockStore> {
   return store;
 }
 
+const isQueued = (status: QueueStatus): boolean => status.kind === 'contended' && status.queued !== false;
+
 /** Requests a key from a store. `queued` resolves when the request has its position in the queue. */
 function request(store: LockStore, key: string, mode: LockMode): { queued: Promise<void>; hold: Promise<StoreHold> } {
   let onQueued!: () => void;
@@ -94,7 +97,7 @@ function request(store: LockStore, key: string, mode: LockMode): { queued: Promi
   const result = store.acquire({
     ...{ key, mode, owner: ownerToken(), label: 'test', ttl: TTL, wait: true, signal: new AbortController().signal },
     onStatus: (status) => {
-      if (status.kind === 'contended' && status.queued !== false) onQueued();
+      if (isQueued(status)) onQueued();
     },
   });
   const hold = result.then((outcome) => (outcome.acquired ? outcome.hold : Promise.reject(new Error('refused'))));
@@ -305,6 +308,38 @@ function batchesChanges(
   });
 }
 
+/** Defines the tests of a lock table behind a pool. Its tickets must not expire during a test. */
+function withdrawsOnBusyPool(createStore: () => LockStore): void {
+  it.each([
+    ['a shared lock', SHARED],
+    ['a permit', modeOf(2)],
+  ])('removes the ticket of a cancelled wait for %s while other calls keep the pool busy', async (_, mode) => {
+    const [idle, busy] = [await opened(createStore()), await opened(createStore())];
+    const [key, owner, wait] = [ownerToken(), ownerToken(), new AbortController()];
+    const tickets = async () => (await idle.inspect(key))?.waiters;
+    await take(idle, key, { ttl: TTL });
+    const statuses: QueueStatus[] = [];
+    const onStatus = (status: QueueStatus) => statuses.push(status);
+    const waiting = take(busy, key, { mode, owner, wait: true, signal: wait.signal, onStatus });
+    // A hand-off leaves only a blocked request over.
+    await until(() => statuses.some(isQueued));
+    expect(await tickets()).toBe(1);
+
+    let isLoaded = true;
+    const load = times(50, async () => {
+      while (isLoaded) await busy.inspect('other');
+    });
+    wait.abort();
+    const abandoned = waiting.catch(() => busy.abandon(key, owner));
+    try {
+      await until(async () => (await tickets()) === 0);
+    } finally {
+      isLoaded = false;
+      await Promise.all([...load, abandoned]);
+    }
+  });
+}
+
 /** Defines the tests of a store with a queue of entries. */
 function watchesFewEntries(createStore: () => LockStore, dialect: { watch(...args: never[]): unknown }): void {
   it('watches only the writer for the readers behind it', async () => {
@@ -427,6 +462,7 @@ if (hasServer('postgres')) {
     const setLastToken = (token: bigint) => backend().query(`SELECT setval('distributed_lock_fence', ${token})`);
     servesEveryCaller(backend, createStore);
     batchesChanges(createStore, setLastToken, ServerTable.prototype);
+    withdrawsOnBusyPool(() => postgresStore({ connection: backend().url, ...PATIENT, pollInterval: '1m' }));
   });
 }
 
@@ -440,6 +476,7 @@ if (hasServer('mysql')) {
     };
     servesEveryCaller(backend, createStore);
     batchesChanges(createStore, setLastToken, ServerTable.prototype);
+    withdrawsOnBusyPool(() => mysqlStore({ connection: backend().url, ...PATIENT, pollInterval: '1m' }));
   });
 }
 

@@ -7,5 +7,6 @@ import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 export function serverStore(server: SqlServer, options: ServerTableOptions & ServerPace): SqlStore {
   const { pollInterval, fastPollInterval } = options;
   const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);
-  return new SqlStore(new ServerTable(server, options), new ServerWaiters(options, server.listener), ticketLife);
+  const table = new ServerTable(server, options);
+  return new SqlStore(table, new ServerWaiters(table, options, server.listener), ticketLife);
 }

@@ -3,7 +3,7 @@ import { jitter } from '../../../utils/backoff.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Waiters } from '../../common/wait-loop.js';
 import type { SqlListener } from '../sql-server.js';
-import type { Refused } from './lock-table.js';
+import type { LockTable, Refused } from './lock-table.js';
 
 // Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
 const EXPIRY_MARGIN_MS = 1;
@@ -40,6 +40,7 @@ export class ServerWaiters implements SqlWaiters {
   readonly #wakeSignals = new Map<string, WakeSignal>();
 
   constructor(
+    private readonly table: LockTable,
     private readonly settings: ServerPace,
     readonly listener?: SqlListener,
   ) {
@@ -56,9 +57,12 @@ export class ServerWaiters implements SqlWaiters {
     this.listener?.addWaiter();
   }
 
-  delete({ owner }: AcquireRequest, wakeSignal: WakeSignal): void {
+  delete({ key, owner, mode, signal }: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void {
     if (this.#wakeSignals.get(owner) === wakeSignal) this.#wakeSignals.delete(owner);
     this.listener?.removeWaiter();
+    // The hand-off of a permit or a shared lock cancels a wait, whose ticket would keep other processes from the key.
+    // The engine also calls abandon(), but clean-up gets no connection while calls are waiting for one.
+    if (failed && signal.aborted && mode.limit > 1) this.table.dequeue(key, [owner], 'release').catch(() => undefined);
   }
 
   close(reason: unknown): void {
