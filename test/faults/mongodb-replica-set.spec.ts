@@ -28,6 +28,7 @@ test.each<[string, (url: string) => MongodbOptions]>([
 ])('a weak setting in %s confirms nothing without a majority, and reads from no secondary', async (_, weaken) => {
   const options = weaken(set.url);
   const [store, records] = [await opened(mongodbStore(options)), await opened(mongodbRecords(options))];
+  const other = await opened(mongodbStore(options));
   const [hold, released] = [await take(store, randomUUID(), { ttl: NEVER }), await take(store, randomUUID())];
   await records.acquire(hold.key, 'owner', '', NEVER);
   for (const member of await set.secondaries()) await stopReplication(member);
@@ -43,7 +44,12 @@ test.each<[string, (url: string) => MongodbOptions]>([
     records.complete(hold.key, 'owner', 1, NEVER),
   ]);
   expect(outcomes.map(({ status }) => status)).toEqual(Array(4).fill('rejected'));
-  await expect(store.acquire(unconfirmed)).rejects.toMatchObject({ retryable: true, unsent: false });
+  await Promise.all([
+    // A retry is not sent until the failed acquisition has been cancelled, which needs a majority too.
+    expect(store.acquire(unconfirmed)).rejects.toMatchObject({ retryable: true, unsent: true }),
+    // This store has nothing to cancel, so its retry finds the unconfirmed grant.
+    expect(other.acquire(unconfirmed)).rejects.toMatchObject({ retryable: true, unsent: false }),
+  ]);
   expect(await store.renew!([{ hold, ttl: NEVER }])).toEqual(['unknown']);
   expect(await store.inspect(unconfirmed.key)).toMatchObject({ owner: unconfirmed.owner });
 });

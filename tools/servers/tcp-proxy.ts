@@ -116,9 +116,13 @@ export class TcpProxy {
   /**
    * Holds back the next chunk of a request that `matches`, as a slow path does to one of several connections.
    *
+   * @param keepOriginal passes the request on at once, and holds back a copy
    * @returns a function that delivers it on a new connection, and resolves when the server has replied
    */
-  delayNextRequest(matches: (request: Buffer) => boolean): Promise<() => Promise<void>> {
+  delayNextRequest(
+    matches: (request: Buffer) => boolean,
+    { keepOriginal = false }: { readonly keepOriginal?: boolean } = {},
+  ): Promise<() => Promise<void>> {
     return new Promise((resolve) => {
       this.#requestFilter = (request) => {
         if (!matches(request)) return true;
@@ -129,7 +133,7 @@ export class TcpProxy {
           await once(socket, 'data');
           socket.destroy();
         });
-        return false;
+        return keepOriginal;
       };
     });
   }

@@ -1,6 +1,6 @@
 // What the conformance suite cannot test: late requests, the order of waiters, the start-up and the sweep.
 import { randomUUID } from 'node:crypto';
-import { afterAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { MongoClient, type Document } from 'mongodb';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import type { AcquireRequest, LockStore } from '../../../lib/core/contract/index.js';
@@ -8,6 +8,7 @@ import { createLockService } from '../../../lib/index.js';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
 import { succeeds } from '../../../lib/testing/conformance/assertions.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { MongodbBackend, reportWireVersion } from '../../support/stores/mongodb-backend.js';
@@ -27,6 +28,10 @@ const opened = storeOpener(cleanUps);
 
 const locks = (options?: Partial<MongodbOptions>) => opened(mongodbStore({ url: backend.url, ...options }));
 const records = (options?: Partial<MongodbOptions>) => opened(mongodbRecords({ url: backend.url, ...options }));
+
+async function failCommand(data: Document): Promise<void> {
+  await server.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
+}
 
 describe('an acquisition that arrives after its timeout', () => {
   const IMPATIENT = { commandTimeout: '2s' } as const;
@@ -138,6 +143,58 @@ describe('an acquisition whose connection breaks', () => {
     await until(() => succeeds(store.release(key, 'duplicate')));
     const { sweepAt, expiresAt } = (await database.collection('idempotency_record').findOne({ key }))!;
     expect(Number(sweepAt)).toBeGreaterThan(Number(expiresAt));
+  });
+});
+
+// `mongos` can report a timeout while its command is still on the way to the shard.
+describe.each([
+  ['MaxTimeMSExpired', 50],
+  ['NetworkInterfaceExceededTimeLimit', 202],
+])('an acquisition that arrives after the server has reported %s', (_, errorCode) => {
+  let router: TcpProxy;
+  let url: string;
+  beforeEach(async () => {
+    router = await started(TcpProxy.start(server.port));
+    url = Object.assign(new URL(server.url), { port: router.port }).href;
+  });
+
+  /** Makes the server fail the acquisition of `call`, and returns the function that lets it arrive nevertheless. */
+  async function failed(call: () => Promise<unknown>): Promise<() => Promise<void>> {
+    await failCommand({ failCommands: ['findAndModify'], errorCode });
+    const held = router.delayNextRequest((bytes) => bytes.includes('findAndModify'), { keepOriginal: true });
+    await expect(call()).rejects.toMatchObject({ code: 'LOCK_STORE', unsent: false, cause: { code: errorCode } });
+    return held;
+  }
+
+  async function read(collection: string, key: string): Promise<Document> {
+    return (await server.command({ find: collection, filter: { key } }, 'locks'))['cursor'].firstBatch[0];
+  }
+
+  it('does not change the lock that its retry was granted', async () => {
+    const [store, late] = [await locks({ url }), request(randomUUID(), { ttl: NEVER })];
+    const arrive = await failed(() => store.acquire(late));
+    await take(store, late.key, late);
+    const granted = await read('distributed_lock', late.key);
+    await arrive();
+    expect(await read('distributed_lock', late.key)).toEqual({ ...granted, owner: late.owner });
+  });
+
+  it('does not change the record that its retry was granted', async () => {
+    const [store, key] = [await records({ url }), randomUUID()];
+    const acquire = () => store.acquire(key, 'late', 'fingerprint', NEVER);
+    const arrive = await failed(acquire);
+    await acquire();
+    const granted = await read('idempotency_record', key);
+    await arrive();
+    expect(await read('idempotency_record', key)).toEqual({ ...granted, owner: 'late' });
+  });
+
+  it('takes nothing after the clean-up', async () => {
+    const [store, late] = [await locks({ url }), request(randomUUID())];
+    const arrive = await failed(() => store.acquire(late));
+    await store.abandon(late.key, late.owner);
+    await arrive();
+    expect(await store.inspect(late.key)).toBeUndefined();
   });
 });
 
@@ -369,10 +426,6 @@ describe.each([
     retryable: false,
     message: expect.stringMatching(message),
   });
-
-  async function failCommand(data: Document): Promise<void> {
-    await server.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
-  }
 
   it('accepts an index that an administrator has changed, and leaves no document', async () => {
     const collection = database.collection(randomUUID());
