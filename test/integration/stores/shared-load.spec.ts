@@ -32,6 +32,7 @@ import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { SqliteTable } from '../../../lib/stores/sql/sqlite/sqlite-table.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { failureOf } from '../../support/failure.js';
 import { EtcdBackend } from '../../support/stores/etcd-backend.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
@@ -310,33 +311,75 @@ function batchesChanges(
 
 /** Defines the tests of a lock table behind a pool. Its tickets must not expire during a test. */
 function withdrawsOnBusyPool(createStore: () => LockStore): void {
-  it.each([
+  describe.each([
     ['a shared lock', SHARED],
     ['a permit', modeOf(2)],
-  ])('removes the ticket of a cancelled wait for %s while other calls keep the pool busy', async (_, mode) => {
-    const [idle, busy] = [await opened(createStore()), await opened(createStore())];
-    const [key, owner, wait] = [ownerToken(), ownerToken(), new AbortController()];
-    const tickets = async () => (await idle.inspect(key))?.waiters;
-    await take(idle, key, { ttl: TTL });
-    const statuses: QueueStatus[] = [];
-    const onStatus = (status: QueueStatus) => statuses.push(status);
-    const waiting = take(busy, key, { mode, owner, wait: true, signal: wait.signal, onStatus });
-    // A hand-off leaves only a blocked request over.
-    await until(() => statuses.some(isQueued));
-    expect(await tickets()).toBe(1);
+  ])('while other calls keep the pool busy, a wait for %s', (_, mode) => {
+    it.each([
+      ['in the queue', isQueued],
+      // The first status is reported just before the ticket is written.
+      ['in its first attempt', () => true],
+    ])('that is cancelled %s removes its ticket', async (_, cancelsAt) => {
+      const [idle, busy] = [await opened(createStore()), await opened(createStore())];
+      const [key, owner, wait] = [ownerToken(), ownerToken(), new AbortController()];
+      await take(idle, key, { ttl: TTL });
+      const enqueues = jest.spyOn(ServerTable.prototype, 'enqueue');
+      let isLoaded = true;
+      const load = times(50, async () => {
+        while (isLoaded) await busy.inspect('other');
+      });
 
-    let isLoaded = true;
-    const load = times(50, async () => {
-      while (isLoaded) await busy.inspect('other');
+      const onStatus = (status: QueueStatus): void => {
+        if (cancelsAt(status)) wait.abort();
+      };
+      await failureOf(take(busy, key, { mode, owner, wait: true, signal: wait.signal, onStatus }));
+      const abandoned = busy.abandon(key, owner);
+      try {
+        expect(enqueues).toHaveBeenCalledTimes(1);
+        await until(async () => (await idle.inspect(key))?.waiters === 0);
+      } finally {
+        isLoaded = false;
+        await Promise.all([...load, abandoned]);
+      }
     });
-    wait.abort();
-    const abandoned = waiting.catch(() => busy.abandon(key, owner));
-    try {
-      await until(async () => (await tickets()) === 0);
-    } finally {
-      isLoaded = false;
-      await Promise.all([...load, abandoned]);
+  });
+
+  describe('a first attempt for a shared lock', () => {
+    /** Starts an attempt on a held key, calls `interrupt` when its ticket is written, and returns its error. */
+    async function interrupted(signal: AbortSignal, interrupt: () => void): Promise<Error> {
+      const [store, key] = [await opened(createStore()), ownerToken()];
+      await take(store, key, { ttl: TTL });
+      const { snapshot } = ServerTable.prototype;
+      jest
+        .spyOn(ServerTable.prototype, 'snapshot')
+        .mockImplementationOnce(snapshot)
+        .mockImplementationOnce(function (this: ServerTable, ...args) {
+          interrupt();
+          return snapshot.apply(this, args);
+        });
+      return failureOf(take(store, key, { mode: SHARED, wait: true, signal }));
     }
+
+    it('that is cancelled while it waits for a connection removes its ticket with one statement', async () => {
+      const [wait, dequeues] = [new AbortController(), jest.spyOn(ServerTable.prototype, 'dequeue')];
+      await interrupted(wait.signal, () => wait.abort());
+      expect(dequeues).toHaveBeenCalledTimes(1);
+    });
+
+    it('that fails keeps its ticket, so that the retry keeps its position', async () => {
+      const dequeues = jest.spyOn(ServerTable.prototype, 'dequeue');
+      const error = await interrupted(new AbortController().signal, () => {
+        throw new LockStoreError('no reply');
+      });
+      expect(error.message).toBe('no reply');
+      expect(dequeues).not.toHaveBeenCalled();
+    });
+
+    it('that is cancelled before it has a ticket removes none', async () => {
+      const [store, dequeues] = [await opened(createStore()), jest.spyOn(ServerTable.prototype, 'dequeue')];
+      await failureOf(take(store, ownerToken(), { mode: SHARED, wait: true, signal: AbortSignal.abort() }));
+      expect(dequeues).not.toHaveBeenCalled();
+    });
   });
 }
 
