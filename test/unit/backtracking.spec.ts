@@ -13,6 +13,8 @@ describe('input that provokes backtracking', () => {
 
   it('is checked as a URL', () => {
     const rule = serverUrl({ protocols: ['redis:'], example: 'redis://host' });
+    for (const character of '#?&=')
+      expect(() => rule(`redis://host?${character.repeat(SIZE)}`, 'url', 'test')).not.toThrow();
     expect(() => rule(`redis://host${'#'.repeat(SIZE)}`, 'url', 'test')).not.toThrow();
   });
 });

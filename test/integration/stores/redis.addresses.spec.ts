@@ -101,7 +101,7 @@ const REFUSED: [form: string, address: Address, message: string][] = [
   ['?keyPrefix=', { url: `${url}?keyPrefix=shop:` }, 'use the prefix option'],
   ['?tls=', { url: `${url}?tls=true` }, 'rediss:// for TLS'],
   ['?password=', { url: `redis://${host}?password=${escaped}` }, 'only the query parameters db'],
-  ['a password that is read as a query', { url: 'redis://app:123?hunter2@cache' }, 'only the query parameters db'],
+  ['a password that is read as a query', { url: 'redis://app:123?hunter2@cache' }, "%3F for '?'"],
   ['?db= without a number', { url: `${url}?db=` }, 'db (a number)'],
   ['?db= twice', { url: `${url}?db=1&db=2` }, 'repeats a query parameter'],
   ['two databases in a URL', { url: `${url}/1?db=2` }, 'names two databases'],

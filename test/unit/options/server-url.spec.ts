@@ -3,10 +3,14 @@ import { describe, expect, it } from '@jest/globals';
 import { LockModule } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
+import { readClientSettings, redisUrl } from '../../../lib/stores/redis/client/redis-address.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 
 const redlockUrls = (url: string) => ['redis://one', 'redis://two', url];
 
@@ -26,6 +30,11 @@ const odd: readonly (readonly [what: string, url: string, problem: RegExp])[] = 
   ['an @ and a slash in the password', '://user:hu@nter2/hunter2@host:1234/0', /cannot be parsed as a URL.*%40/],
   ['a slash in the password', '://user:12/hunter2@host:1234', /cannot be parsed as a URL.*%2F/],
   ['a # in the password', '://user:12#hunter2@host:1234', /cannot be parsed as a URL.*%23/],
+  ['an @ and a # in the password', '://user:a@hunter2#b@host/0', /cannot be parsed as a URL.*%23/],
+  ['an @ and a ? in the password', '://user:a@hunter2?b@host/0', /cannot be parsed as a URL.*%3F/],
+  ['a ? in the password, and a query', '://user:a@hunter2?b@host/0?a=b', /cannot be parsed as a URL.*%3F/],
+  ['a ? and a parameter in the password', '://user:a@hunter2?b=c&d@host/0', /cannot be parsed as a URL.*%3F/],
+  ['a ? after a number in the password', '://user:123456?hunter2@host/0', /cannot be parsed as a URL.*%3F/],
   ['a port above 65535', '://user:hunter2@host:65536/0', /has a port above 65535/],
   ['no port, but a text', '://user:hunter2', /cannot be parsed as a URL/],
   ['a host with a space', '://user:hunter2@ho st', /cannot be parsed as a URL/],
@@ -73,13 +82,37 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
   it('reports an empty string', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
 
   // Redis URLs have no parameter whose value may contain an '@'.
-  const withQuery = protocol === 'redis' ? [] : ['://host?a=b@c'];
+  const withQuery = protocol === 'redis' ? [] : ['://host?a=b@c', '://app:secret@host/0?a=b&user=me@server&c=d=e@f'];
   it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', ...withQuery])(
     '%s is accepted',
     (url) => {
       expect(() => make(protocol + url)).not.toThrow();
     },
   );
+});
+
+describe('a password with unescaped characters', () => {
+  const PIECES = ['@', '/', '?', '#', '&', ':', ',', '12', 'hunter2'];
+  const sequences = (length: number): string[] =>
+    length === 0 ? [''] : sequences(length - 1).flatMap((start) => PIECES.map((piece) => start + piece));
+  const passwords = [1, 2, 3, 4].flatMap(sequences);
+
+  it.each<[string, (url: string) => string | undefined]>([
+    ['redis', (url) => JSON.stringify(readClientSettings(redisUrl(url, 'url', 'test'), {}, 'test').address.server)],
+    ['postgres', (connection) => readPostgresOptions({ connection }).address],
+    ['mysql', (connection) => readMysqlOptions({ connection }).address],
+    ['mongodb', (url) => mongodbStore({ url, database: '0' }).description],
+  ])('in a %s URL is never taken for the address, and never quoted', (protocol, addressOf) => {
+    const expected = addressOf(`${protocol}://app:secret@host/0`);
+    const isExposed = (password: string): boolean => {
+      try {
+        return addressOf(`${protocol}://app:${password}@host/0`) !== expected;
+      } catch (error) {
+        return /12|hunter2/.test((error as Error).message);
+      }
+    };
+    expect(passwords.filter(isExposed)).toEqual([]);
+  });
 });
 
 it.each(['redis://host/first', 'redis://host/0/1', 'redis://host/-1'])(

@@ -10,6 +10,8 @@ test.each([
   ['postgres://app:hunter2@/shop?host=/cloudsql/x:y:z', '/cloudsql/x:y:z:5432/shop'],
   ['postgres://app:hunter2@%2Frun%2Fpg:6432/shop', '/run/pg:6432/shop'],
   ['socket://app:hunter2@/run/pg?db=shop', '/run/pg:5432/shop'],
+  ['postgres://app:hunter2@/shop?host=/run/pg&user=me@server', '/run/pg:5432/shop'],
+  ['socket:/run/pg?db=shop&user=me@server', '/run/pg:5432/shop'],
   ['/run/pg shop', '/run/pg:5432/shop'],
   ['postgres://[::1]/shop?port=6432', '[::1]:6432/shop'],
   ['postgres:///shop', 'from-env:5432/shop'],
@@ -22,8 +24,13 @@ test.each([
   }
 });
 
-test('a password with an unescaped "@/" is not mistaken for a URL without a host', () => {
-  expect(() => postgresStore({ connection: 'postgres://app:a@/hunter2@db/shop' })).toThrow('cannot be parsed');
+test.each([
+  'postgres://app:a@/hunter2@db/shop',
+  'postgres://app:a@/hunter2?b@db/shop',
+  'postgres://app:a@/hunter2?b=c#d@db/shop',
+  'socket://app:a@/hunter2?b@/run/pg?db=shop',
+])('a password with an unescaped "@/" is not mistaken for a URL without a host: %s', (connection) => {
+  expect(() => postgresStore({ connection })).toThrow('cannot be parsed');
 });
 
 test.each([
