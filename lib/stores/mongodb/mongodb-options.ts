@@ -70,6 +70,7 @@ const CLIENT_METHODS = ['createConnection', 'collection', 'db'];
 const checkUrl = serverUrl({
   protocols: ['mongodb:', 'mongodb+srv:'],
   example: EXAMPLE_URL,
+  databaseAdvice: 'Do the same in a database name',
   problem: ({ hostname }) => (hostname === '' ? 'has no host' : undefined),
 });
 

@@ -1,5 +1,8 @@
 import { inspect } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
+import { MongoClient } from 'mongodb';
+import mysql from 'mysql2';
+import pg from 'pg';
 import { LockModule } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
@@ -133,4 +136,28 @@ it.each([
 ] as const)('a URL passed instead of the options of %s is shown without its password', (_, make) => {
   const error = failureOf(() => make('redis://app:S3CRET@b@127.0.0.1/0' as never));
   expect(error).toMatchObject({ code: 'LOCK_OPTIONS', message: expect.stringContaining("'redis://…@127.0.0.1/0'") });
+});
+
+describe("the error for an '@' in the name of a database", () => {
+  const databaseOfMysql2 = (url: string) =>
+    (mysql.createPool(url).config as unknown as { connectionConfig: { database?: string } }).connectionConfig.database;
+
+  it.each<[string, (url: string) => unknown, (url: string) => string | undefined]>([
+    ['mysql', (connection) => mysqlStore({ connection }), databaseOfMysql2],
+    ['mongodb', (url) => mongodbStore({ url }), (url) => new MongoClient(url).db().databaseName],
+  ])('advises an escape on %s, which the driver decodes', (protocol, make, databaseOf) => {
+    expect(() => make(`${protocol}://app:secret@db/@primary`)).toThrow(/%40.*Do the same in a database name/);
+    const escaped = `${protocol}://app:secret@db/%40primary`;
+    expect(() => make(escaped)).not.toThrow();
+    expect(databaseOf(escaped)).toBe('@primary');
+  });
+
+  it('advises options on PostgreSQL, because pg does not decode the escape', () => {
+    expect(() => postgresStore({ connection: 'postgres://app:secret@db/@primary' })).toThrow(
+      /If the database name has '@', '\?' or '#', pass \{ host, user, password, database \} instead of a URL/,
+    );
+    expect(new pg.Client('postgres://app:secret@db/%40primary').database).toBe('%40primary');
+    const connection = { host: 'db', user: 'app', password: 'secret', database: '@primary' };
+    expect(readPostgresOptions({ connection }).address).toBe('db:5432/@primary');
+  });
 });

@@ -52,6 +52,7 @@ const RULES = {
       {
         protocols: ['mysql:', 'mariadb:'],
         example: 'mysql://user:password@host:3306/database',
+        databaseAdvice: 'Do the same in a database name',
         // mysql2 would connect to localhost.
         problem: ({ hostname, searchParams }) =>
           hostname || searchParams.has('socketPath') ? undefined : 'has no host',

@@ -75,6 +75,9 @@ const RULES = {
         // `/folder database`, `socket:/folder?db=…`, or `postgres://user:password@/database?host=/folder`.
         hostless: /^(socket:|(socket|postgres|postgresql):\/\/[^/?#]*@)?\/[^@?]*(\?|$)/i,
         example: 'postgres://user:password@host:5432/database',
+        // pg does not decode their escapes in that part of a URL.
+        databaseAdvice:
+          "If the database name has '@', '?' or '#', pass { host, user, password, database } instead of a URL",
       },
       'connectionString',
     ),
