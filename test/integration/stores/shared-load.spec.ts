@@ -323,7 +323,13 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
       const [idle, busy] = [await opened(createStore()), await opened(createStore())];
       const [key, owner, wait] = [ownerToken(), ownerToken(), new AbortController()];
       await take(idle, key, { ttl: TTL });
-      const enqueues = jest.spyOn(ServerTable.prototype, 'enqueue');
+      const tickets = async () => (await idle.inspect(key))?.waiters;
+      const { enqueue } = ServerTable.prototype;
+      const ticketsAfterEnqueue: unknown[] = [];
+      jest.spyOn(ServerTable.prototype, 'enqueue').mockImplementation(async function (this: ServerTable, ...args) {
+        await enqueue.apply(this, args);
+        ticketsAfterEnqueue.push(await tickets());
+      });
       let isLoaded = true;
       const load = times(50, async () => {
         while (isLoaded) await busy.inspect('other');
@@ -335,8 +341,8 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
       await failureOf(take(busy, key, { mode, owner, wait: true, signal: wait.signal, onStatus }));
       const abandoned = busy.abandon(key, owner);
       try {
-        expect(enqueues).toHaveBeenCalledTimes(1);
-        await until(async () => (await idle.inspect(key))?.waiters === 0);
+        expect(ticketsAfterEnqueue).toEqual([1]);
+        await until(async () => (await tickets()) === 0);
       } finally {
         isLoaded = false;
         await Promise.all([...load, abandoned]);

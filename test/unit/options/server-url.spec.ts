@@ -94,7 +94,8 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
   );
 });
 
-describe('a password with unescaped characters', () => {
+// With '?' and then '=', a password can form a valid URL. SECURITY.md states that limit.
+describe("a password with unescaped characters other than '='", () => {
   const PIECES = ['@', '/', '?', '#', '&', ':', ',', '12', 'hunter2'];
   const sequences = (length: number): string[] =>
     length === 0 ? [''] : sequences(length - 1).flatMap((start) => PIECES.map((piece) => start + piece));
