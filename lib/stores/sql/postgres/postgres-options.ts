@@ -75,7 +75,7 @@ const RULES = {
         // `/folder database`, `socket:/folder?db=…`, or `postgres://user:password@/database?host=/folder`.
         hostless: /^(socket:|(socket|postgres|postgresql):\/\/[^/?#]*@)?\/[^@?]*(\?|$)/i,
         example: 'postgres://user:password@host:5432/database',
-        // pg does not decode their escapes in that part of a URL.
+        // pg does not decode %40, %3F or %23 in a database name.
         databaseAdvice:
           "If the database name has '@', '?' or '#', pass { host, user, password, database } instead of a URL",
       },
