@@ -58,7 +58,8 @@ test('npm publishes the English README as the readme', async () => {
   const address = `//127.0.0.1:${(registry.address() as AddressInfo).port}/`;
   try {
     const flags = ['--ignore-scripts', '--noproxy=127.0.0.1', `--${address}:_authToken=unused`];
-    await npm(['publish', `--registry=http:${address}`, ...flags]);
+    // npm refuses to publish a release candidate without a tag.
+    await npm(['publish', '--tag=next', `--registry=http:${address}`, ...flags]);
   } finally {
     registry.close();
   }
