@@ -1,6 +1,11 @@
 // The module
 export { LOCK_MODULE_OPTIONS, LockModule } from './lock.module.js';
-export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.js';
+export type {
+  LockModuleAsyncOptions,
+  LockModuleExtras,
+  LockModuleOptions,
+  LockOptionsFactory,
+} from './lock-module-options.js';
 export type { Clock, LockStore, StoreGuarantees } from './core/contract/index.js';
 export type { LockTelemetry } from './core/engine/reporting/lock-telemetry.js';
 

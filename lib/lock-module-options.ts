@@ -1,3 +1,4 @@
+import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
 import { hostname } from 'node:os';
 import type { Clock, LockStore } from './core/contract/index.js';
 import { requireSupport } from './core/engine/backend/backend.js';
@@ -109,6 +110,13 @@ export interface LockModuleExtras {
    */
   readonly interceptor?: boolean;
 }
+
+/**
+ * The options of `LockModule.forRootAsync()`. Set `useFactory` to a function that returns the
+ * {@link LockModuleOptions}, or `useClass` or `useExisting` to a {@link LockOptionsFactory}.
+ */
+export interface LockModuleAsyncOptions
+  extends ConfigurableModuleAsyncOptions<LockModuleOptions, 'createLockOptions'>, LockModuleExtras {}
 
 /** The interface of a class passed as `useClass` or `useExisting` to `LockModule.forRootAsync()`. */
 export interface LockOptionsFactory {

@@ -2,7 +2,12 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Pro
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { durationUnitWarnings, optionError, requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
-import { resolveModuleOptions, type LockModuleExtras, type LockModuleOptions } from './lock-module-options.js';
+import {
+  resolveModuleOptions,
+  type LockModuleAsyncOptions,
+  type LockModuleExtras,
+  type LockModuleOptions,
+} from './lock-module-options.js';
 import { closeRuntime, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
@@ -116,7 +121,7 @@ export class LockModule extends definition.ConfigurableModuleClass {
    *
    * @throws LockOptionsError if `options` is not an object
    */
-  static override forRoot(options: typeof definition.OPTIONS_TYPE): DynamicModule {
+  static override forRoot(options: LockModuleOptions & LockModuleExtras): DynamicModule {
     requireOptions(options, 'LockModule.forRoot()', '{ store: memoryStore() }');
     return super.forRoot(options);
   }
@@ -126,7 +131,7 @@ export class LockModule extends definition.ConfigurableModuleClass {
    *
    * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
    */
-  static override forRootAsync(options: typeof definition.ASYNC_OPTIONS_TYPE): DynamicModule {
+  static override forRootAsync(options: LockModuleAsyncOptions): DynamicModule {
     requireOptions(options, 'LockModule.forRootAsync()', '{ useFactory: () => ({ store: memoryStore() }) }');
     const { useFactory, useClass, useExisting } = options;
     if (typeof useFactory !== 'function' && useClass === undefined && useExisting === undefined) {

@@ -1,3 +1,4 @@
+import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/backend/open-stores.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
@@ -134,6 +135,18 @@ export interface IdempotencyModuleOptions extends Pick<
    * @default false
    */
   readonly allowDirectCalls?: boolean;
+}
+
+/**
+ * The options of `IdempotencyModule.forRootAsync()`. Set `useFactory` to a function that returns the
+ * {@link IdempotencyModuleOptions}, or `useClass` or `useExisting` to a class whose `createIdempotencyOptions()` does.
+ */
+export interface IdempotencyModuleAsyncOptions extends ConfigurableModuleAsyncOptions<
+  IdempotencyModuleOptions,
+  'createIdempotencyOptions'
+> {
+  /** Whether the module is global, so that other modules can use it without importing it. Default `true`. */
+  readonly isGlobal?: boolean;
 }
 
 export const DEFAULT_STORE = 'default';

@@ -3,6 +3,7 @@ import {
   Inject,
   Injectable,
   Module,
+  type DynamicModule,
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common';
@@ -21,7 +22,12 @@ import {
   routeParameters,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
-import { DEFAULT_STORE, readModuleOptions, type IdempotencyModuleOptions } from './idempotency-options.js';
+import {
+  DEFAULT_STORE,
+  readModuleOptions,
+  type IdempotencyModuleAsyncOptions,
+  type IdempotencyModuleOptions,
+} from './idempotency-options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
@@ -113,7 +119,12 @@ function configuredProviders(): Provider[] {
   ],
   exports: [IdempotencyService],
 })
-export class IdempotencyModule extends definition.ConfigurableModuleClass {}
+export class IdempotencyModule extends definition.ConfigurableModuleClass {
+  /** Configures the module with options from a factory, which can inject providers such as `ConfigService`. */
+  static override forRootAsync(options: IdempotencyModuleAsyncOptions): DynamicModule {
+    return super.forRootAsync(options);
+  }
+}
 
 /** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
 function checkIdempotentMethods(

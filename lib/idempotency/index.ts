@@ -10,6 +10,7 @@ export { IdempotentReplay } from './route-handler.js';
 export { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,
+  IdempotencyModuleAsyncOptions,
   IdempotencyModuleOptions,
   IdempotencyOptions,
   IdempotencyOutcome,

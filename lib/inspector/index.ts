@@ -1,2 +1,2 @@
 export { LockInspectorModule } from './inspector.module.js';
-export type { InspectorRoute, LockInspectorOptions } from './inspector-options.js';
+export type { InspectorRoute, LockInspectorModuleAsyncOptions, LockInspectorOptions } from './inspector-options.js';

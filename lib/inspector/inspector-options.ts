@@ -1,4 +1,4 @@
-import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
+import type { CanActivate, ConfigurableModuleAsyncOptions, ModuleMetadata, Type } from '@nestjs/common';
 import { hasMethod, optionError, readOptions, rules, type RulesFor, type Values } from '../core/options/index.js';
 import { show } from '../utils/show.js';
 
@@ -32,6 +32,17 @@ export interface InspectorRoute {
   /** The modules that export the guard's dependencies. */
   readonly imports?: ModuleMetadata['imports'];
 }
+
+/**
+ * The options of `LockInspectorModule.forRootAsync()`. Set `useFactory` to a function that returns the
+ * {@link LockInspectorOptions}, or `useClass` or `useExisting` to a class whose `createLockInspectorOptions()` does.
+ *
+ * @experimental It can change in any release.
+ */
+export interface LockInspectorModuleAsyncOptions
+  extends
+    ConfigurableModuleAsyncOptions<LockInspectorOptions, 'createLockInspectorOptions'>,
+    Omit<InspectorRoute, 'imports'> {}
 
 const CALL_SITE = 'LockInspectorModule';
 const RULES = { showKeys: rules.withDefault(false, rules.bool) } satisfies RulesFor<LockInspectorOptions>;

@@ -10,6 +10,7 @@ import {
   readPath,
   requireGuard,
   type InspectorRoute,
+  type LockInspectorModuleAsyncOptions,
   type LockInspectorOptions,
 } from './inspector-options.js';
 import { inspectorController } from './inspector.controller.js';
@@ -65,8 +66,17 @@ export class LockInspectorModule extends definition.ConfigurableModuleClass {
    * @throws LockOptionsError when `path` or `guard` is invalid; at start-up, when another option is invalid or there is
    * no guard in production
    */
-  static override forRoot(options: typeof definition.OPTIONS_TYPE): DynamicModule {
+  static override forRoot(options: LockInspectorOptions & InspectorRoute): DynamicModule {
     requireOptions(options, 'LockInspectorModule.forRoot()', "{ path: '/locks', guard: OperatorGuard }");
     return super.forRoot(options);
+  }
+
+  /**
+   * Configures the page with options from a factory, which can inject providers such as `ConfigService`.
+   *
+   * @throws LockOptionsError for the same options as `forRoot()`
+   */
+  static override forRootAsync(options: LockInspectorModuleAsyncOptions): DynamicModule {
+    return super.forRootAsync(options);
   }
 }

@@ -3,10 +3,13 @@ import {
   LockModule,
   LockService,
   type Lock,
+  type LockModuleAsyncOptions,
   type LockModuleOptions,
   type LockOptionsFactory,
 } from 'nestjs-distributed-lock';
-import { memoryStore } from 'nestjs-distributed-lock/memory';
+import { IdempotencyModule, type IdempotencyModuleAsyncOptions } from 'nestjs-distributed-lock/idempotency';
+import { LockInspectorModule, type LockInspectorModuleAsyncOptions } from 'nestjs-distributed-lock/inspector';
+import { memoryRecords, memoryStore } from 'nestjs-distributed-lock/memory';
 import { openTelemetry } from 'nestjs-distributed-lock/opentelemetry';
 
 class Config {
@@ -46,6 +49,30 @@ export const modules = [
   LockModule.forRootAsync({ useFactory: () => ({ ttl: {} }) }),
   // @ts-expect-error the class makes no options
   LockModule.forRootAsync({ useClass: Config }),
+];
+
+const lockOptions: LockModuleAsyncOptions = { useClass: LockConfig, isGlobal: false, interceptor: true };
+const idempotencyOptions: IdempotencyModuleAsyncOptions = {
+  inject: [Config],
+  useFactory: (config: Config) => ({ records: memoryRecords(), lockTtl: config.ttl }),
+  isGlobal: false,
+};
+const inspectorOptions: LockInspectorModuleAsyncOptions = {
+  imports: [],
+  useFactory: () => ({ showKeys: true }),
+  path: '/locks',
+  guard: { canActivate: () => true },
+};
+
+export const modulesWithDeclaredOptions = [
+  LockModule.forRootAsync(lockOptions),
+  IdempotencyModule.forRootAsync(idempotencyOptions),
+  LockInspectorModule.forRootAsync(inspectorOptions),
+
+  // @ts-expect-error the factory returns no records
+  IdempotencyModule.forRootAsync({ useFactory: () => ({}) }),
+  // @ts-expect-error the class creates the options of another module
+  LockInspectorModule.forRootAsync({ useClass: LockConfig }),
 ];
 
 export async function service(locks: LockService): Promise<unknown[]> {
