@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 import { once } from 'node:events';
+import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
@@ -31,6 +32,7 @@ Options:
   --limit N       list: the maximum number of keys. Default 100
   --json          list, jobs, inspect: print JSON, for scripts
   --yes           release: skip the confirmation
+  --version       show the version of the package
   --help          show this help
 
 Options of schema:
@@ -53,6 +55,7 @@ const OPTIONS = {
   table: { type: 'string' },
   schema: { type: 'string' },
   grant: { type: 'string' },
+  version: { type: 'boolean', short: 'v', default: false },
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
@@ -73,6 +76,7 @@ async function main(args: string[]): Promise<number> {
   const { values, positionals, tokens } = parseArgs({ args, options: OPTIONS, allowPositionals: true, tokens: true });
   const [command, key = '', extra] = positionals;
   if (values.help) return print(USAGE);
+  if (values.version) return print(packageVersion());
   if (command === undefined) throw new UsageError('Specify a command.');
   if (!isCommand(command)) throw new UsageError(`There is no command "${command}".`);
   if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but "${key}" follows it.`);
@@ -111,6 +115,11 @@ async function main(args: string[]): Promise<number> {
   } finally {
     await locks.close();
   }
+}
+
+function packageVersion(): string {
+  const manifest = createRequire(import.meta.url)('nestjs-distributed-lock/package.json') as { version: string };
+  return manifest.version;
 }
 
 /** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
