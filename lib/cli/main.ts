@@ -124,11 +124,16 @@ function packageVersion(): string {
 
 /** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
 function explainOpenError(error: unknown): never {
-  if (!(error instanceof LockOptionsError)) throw error;
+  if (!(error instanceof LockOptionsError) || isMissingClient(error)) throw error;
   throw new LockOptionsError(
     `${error.message} If the application is running, change nothing on the server. Pass its URL, and the schema, ` +
       `table or collection of its start-up log, as in --options '{"table":"locks"}'.`,
   );
+}
+
+function isMissingClient({ cause }: LockOptionsError): boolean {
+  const { code } = Object(cause) as NodeJS.ErrnoException;
+  return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
 }
 
 function checkOptions(command: Command, names: readonly string[]): void {

@@ -17,6 +17,18 @@ for (const flag of ['--version', '-v']) {
   assert.deepEqual([status, stdout], [0, `${version}\n`]);
 }
 
-const { status, stderr } = run('list', '--url', 'postgres://user@127.0.0.1:1/app');
-assert.match(stderr, /Install pg/);
-assert.equal(status, 2);
+for (const [client, url, options = '{}'] of [
+  ['ioredis', 'redis://127.0.0.1:1'],
+  ['pg', 'postgres://user@127.0.0.1:1/app'],
+  ['mysql2', 'mysql://user@127.0.0.1:1/app'],
+  ['mongodb', 'mongodb://127.0.0.1:1/app'],
+  ['etcd3', 'etcd://127.0.0.1:1'],
+  ['node-zookeeper-client', 'zookeeper://127.0.0.1:1'],
+  // The file must exist, and later versions of Node.js have a driver of their own.
+  ['better-sqlite3', `sqlite:${manifest}`, '{"driver":"better-sqlite3"}'],
+]) {
+  const { status, stderr } = run('list', '--url', url, '--options', options);
+  assert.match(stderr, new RegExp(`install ${client}`, 'i'));
+  assert.doesNotMatch(stderr, /table or collection/);
+  assert.equal(status, 2);
+}
