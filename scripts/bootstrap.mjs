@@ -42,17 +42,23 @@ function install({ demo, test }) {
     console.error('node_modules is out of date, but is a symbolic link. Run npm install in the checkout that owns it.');
     return;
   }
-  console.error('Installing packages …');
+  // vitepress marks an earlier full installation, whose packages must all be updated.
+  const isUpdate = existsSync('node_modules/vitepress');
+  // Omitting devDependencies would remove those that are already installed.
+  const omitsDev = demo && !existsSync('node_modules/jest');
+  console.error(
+    isUpdate || omitsDev || test
+      ? 'Installing packages …'
+      : 'Installing the development packages of the whole repository, about 1.1 GB …',
+  );
   const command = [
     // Unlike `npm ci`, this keeps what is already installed. Only better-sqlite3 needs its install script.
     'npm install --no-save --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error',
     // Overrides what `npm pack --dry-run` passes down.
     '--no-dry-run',
-    // Omitting devDependencies would remove those that are already installed.
-    demo && !existsSync('node_modules/jest') ? '--omit=dev' : '--include=dev',
+    omitsDev ? '--omit=dev' : '--include=dev',
     // Only `test`: the sample and the demo link to the root, so naming either would install every workspace.
-    // vitepress marks an earlier full installation, whose packages must all be updated.
-    test && !existsSync('node_modules/vitepress') ? '--include-workspace-root --workspace=test' : '',
+    test && !isUpdate ? '--include-workspace-root --workspace=test' : '',
   ];
   if (!run(command.join(' '))) fail('npm install failed.');
 }

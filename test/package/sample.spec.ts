@@ -8,7 +8,7 @@ import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { blocksOf, outputPattern } from '../support/documentation.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
-import { run, TIMEOUT_MS } from './project.js';
+import { npm, run, TIMEOUT_MS } from './project.js';
 
 const README = 'sample-app/README.md';
 const readme = readFileSync(README, 'utf8');
@@ -93,6 +93,15 @@ it.each(blocks('ts'))('code block %# is an excerpt of the file that is linked ab
 it('finds every command of the README', () => {
   expect(blocks('sh')).toHaveLength(4);
   expect([...payments, ...examples]).toHaveLength(readme.match(/\bcurl /g)!.length);
+});
+
+it('start:dev states the size of its installation before it begins', async () => {
+  const fresh = join(clone, 'fresh');
+  for (const path of ['package.json', 'sample-app/package.json', 'scripts/bootstrap.mjs'])
+    cpSync(path, join(fresh, path));
+  // Offline and with an empty cache, the installation fails at once.
+  const args = ['run', 'start:dev', '--offline', `--cache=${join(fresh, 'cache')}`];
+  await expect(npm(args, join(fresh, 'sample-app'))).rejects.toThrow(/about [\d.]+ GB[^]*ENOTCACHED/);
 });
 
 describe('on SQLite', () => {
