@@ -118,11 +118,15 @@ describe('the redlock package beside the store', () => {
       holders -= 1;
     };
     const turns = { ours: 0, theirs: 0 };
+    const deadline = performance.now() + 30_000;
+    // A side that stopped after its own turns would leave the key to one that it has starved.
+    const isRunning = () => Math.min(turns.ours, turns.theirs) < 20 && performance.now() < deadline;
     const ours = [await openStore({ pollInterval: '20ms' }), await openStore({ pollInterval: '20ms' })].map(
       async (store) => {
-        for (; turns.ours < 40; turns.ours += 1) {
+        while (isRunning()) {
           const hold = await take(store, key, { wait: true });
           await inside();
+          turns.ours += 1;
           expect(await hold.release()).toBe(true);
           await elapse(10);
         }
@@ -130,15 +134,16 @@ describe('the redlock package beside the store', () => {
     );
     const theirs = [1, 2].map(async () => {
       const redlock = openPackage({ retryCount: -1, retryDelay: 10 });
-      for (; turns.theirs < 20; turns.theirs += 1) {
+      while (isRunning()) {
         const lock = await redlock.lock(key, 5_000);
         await inside();
+        turns.theirs += 1;
         await lock.unlock();
         await elapse(10);
       }
     });
     await Promise.all([...ours, ...theirs]);
-    expect(turns.ours).toBeGreaterThanOrEqual(40);
+    expect(turns.ours).toBeGreaterThanOrEqual(20);
     expect(turns.theirs).toBeGreaterThanOrEqual(20);
     await until(async () => (await valuesOf(key)).every((value) => value === null));
   });

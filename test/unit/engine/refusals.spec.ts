@@ -1,4 +1,4 @@
-import { expect, it } from '@jest/globals';
+import { afterEach, expect, it, jest } from '@jest/globals';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/index.js';
@@ -27,14 +27,24 @@ async function refusedFor(answer: object, wait: number, step = wait): Promise<nu
   return asked;
 }
 
-it('polls a store that refuses with a backoff from 50 ms to 500 ms, with 25 percent jitter', async () => {
-  const asked = await refusedFor({}, 10_000);
-  const pauses = asked.slice(1).map((time, index) => time - asked[index]!);
-  // The poll shortly before the timeout shortens one of the last intervals.
-  expect(pauses.slice(0, 4).every((pause, index) => pause >= 0.75 * 50 * 2 ** index)).toBe(true);
-  expect(pauses.every((pause) => pause <= 1.25 * 500)).toBe(true);
-  expect(asked.length).toBeLessThan(40);
-});
+afterEach(() => void jest.restoreAllMocks());
+
+it.each([
+  { random: 0, factor: 0.75 },
+  { random: 0.5, factor: 1 },
+  { random: 1 - Number.EPSILON, factor: 1.25 },
+])(
+  'polls a store that refuses with a backoff from 50 ms to 500 ms, with 25 percent jitter: × $factor',
+  async ({ random, factor }) => {
+    jest.spyOn(Math, 'random').mockReturnValue(random);
+    const asked = await refusedFor({}, 10_000);
+    const pauses = asked.slice(1).map((time, index) => time - asked[index]!);
+    // The poll shortly before the timeout shortens one of the last intervals.
+    expect(pauses.slice(0, 6)).toEqual([50, 100, 200, 400, 500, 500].map((pause) => expect.closeTo(factor * pause)));
+    expect(Math.max(...pauses)).toBeCloseTo(factor * 500);
+    expect(asked.length).toBeLessThan(40);
+  },
+);
 
 it("polls again after the store's retryIn", async () => {
   const asked = await refusedFor({ retryIn: 200 }, 500);
