@@ -9,7 +9,8 @@ import { join } from 'node:path';
 /** Names and scopes. The tools, and the aliases of older clients such as `ioredis5`, keep their versions. */
 const UPGRADED = [
   ...['@nestjs', 'reflect-metadata', 'rxjs', 'bullmq', 'nestjs-cls', '@nestjs-cls', '@ts-rest', '@orpc'],
-  ...['ioredis', 'iovalkey', 'redis', 'redlock', 'etcd3', '@grpc/grpc-js', 'node-zookeeper-client'],
+  ...['ioredis', 'iovalkey', 'redis', 'redlock', '@sesamecare-oss/redlock'],
+  ...['etcd3', '@grpc/grpc-js', 'node-zookeeper-client'],
   ...['mongodb', 'mongoose', 'bson', 'pg', 'postgres', 'mysql2', 'mariadb', 'better-sqlite3', '@photostructure/sqlite'],
   ...['@mikro-orm', '@prisma', 'drizzle-orm', 'knex', 'kysely', 'sequelize', 'sequelize-typescript', 'typeorm'],
 ];
@@ -19,8 +20,11 @@ const RENAMED = { '@mikro-orm/better-sqlite': '@mikro-orm/sqlite' };
 /** The specs that depend on those packages. Store specs that mainly test a server or an algorithm are left out. */
 const SPECS = [
   'test/(unit|e2e|contract)/',
-  'test/integration/(nest|libraries|pools|transaction|process)/',
+  'test/integration/private-apis',
+  'test/integration/(nest|libraries|pools|transaction|process|idempotency)/',
+  'test/integration/fencing/fencing',
   'test/integration/conformance/(better-sqlite3|redis.node-redis)',
+  'test/(integration|nightly)/conformance/(redis-cluster|redis-sentinel|redis.other-clients|redlock.mixed-clients)',
   'test/integration/docs/.*(grpc|jobs|consumers|credentials|transactions|guides|mongodb|sql)',
   'test/integration/stores/(?!.*(failover|stress|tables|leases|quorum|process|load))',
   'test/faults/starts',
