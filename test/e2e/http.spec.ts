@@ -15,8 +15,6 @@ import {
   type INestApplication,
   type NestInterceptor,
 } from '@nestjs/common';
-import { ExpressAdapter } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { get } from 'node:http';
@@ -27,7 +25,7 @@ import { memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { gatedStream, Gauge } from '../support/nest/application.js';
-import { watchDisconnects } from '../support/nest/platforms.js';
+import { http1Platforms, watchDisconnects } from '../support/nest/platforms.js';
 
 @Injectable()
 class WithUser implements NestInterceptor {
@@ -110,10 +108,7 @@ class Orders {
   }
 }
 
-describe.each([
-  ['Express', () => new ExpressAdapter()],
-  ['Fastify', () => new FastifyAdapter()],
-])('over HTTP on %s', (_, adapter) => {
+describe.each(http1Platforms)('over HTTP on %s', (_, { adapter }) => {
   let app: INestApplication;
   let locks: LockService;
   let url: string;

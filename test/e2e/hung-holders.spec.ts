@@ -21,7 +21,7 @@ import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { ErrorLog, keysOf } from '../support/nest/application.js';
-import { listen, platforms, watchDisconnects, type Platform } from '../support/nest/platforms.js';
+import { http1Platforms, listen, watchDisconnects, type Platform } from '../support/nest/platforms.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
 const TTL = 10_000;
@@ -155,7 +155,7 @@ afterEach(async () => {
 const warningOf = (path: string) =>
   expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* put a timeout inside`));
 
-describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
+describe.each(http1Platforms)('on %s', (_, platform) => {
   describe.each(['locked', 'observable', 'idempotent', 'service', 'intercepted'])('the work of /%s', (path) => {
     it.each([
       ['a timeout', [timeout]],
@@ -254,7 +254,7 @@ describe.each(platforms.slice(0, 2))('on %s', (_, platform) => {
 });
 
 it('escapes the control characters of a key and of an error', async () => {
-  const { clock, warnings, get } = await start(platforms[0]![1], [timeout]);
+  const { clock, warnings, get } = await start(http1Platforms[0]![1], [timeout]);
   const { answer } = get('forged');
   await gate.reached;
   timeouts.next();
@@ -266,7 +266,7 @@ it('escapes the control characters of a key and of an error', async () => {
 });
 
 it('logs one of many messages that a gateway refuses', async () => {
-  const { store, url, warnings } = await start(platforms[0]![1], []);
+  const { store, url, warnings } = await start(http1Platforms[0]![1], []);
   store.contend('order:7');
   const client = io(url, { transports: ['websocket'], reconnection: false });
   let exceptions = 0;

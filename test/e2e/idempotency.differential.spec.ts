@@ -26,6 +26,7 @@ import {
 } from '@nestjs/common';
 import { FileInterceptor } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { FileInterceptor as NodeFileInterceptor } from '@nestjs/platform-node';
 import { Test } from '@nestjs/testing';
 import { Exclude, Expose, Transform } from 'class-transformer';
 import compression from 'compression';
@@ -45,6 +46,7 @@ import { header, IdempotencyModule, Idempotent, type IdempotentOptions } from '.
 import { DistributedLock, LockModule, LockService, WithoutOverlapping, type LockError } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { http1Platforms } from '../support/nest/platforms.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
 interface Reply {
@@ -332,9 +334,10 @@ const PATHS = {
     paid,
   ),
   multer: route([UseInterceptors(FileInterceptor('file', { dest: uploadFolder })), idempotent()], paid),
+  nodeMulter: route([UseInterceptors(NodeFileInterceptor('file', { dest: uploadFolder })), idempotent()], paid),
 };
 
-describe.each(['Express', 'Fastify'])('on %s', (platform) => {
+describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
   const records = memoryRecords();
   const apps: INestApplication[] = [];
 
@@ -354,7 +357,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
       const fastify = platform === 'Fastify' ? new FastifyAdapter(options) : undefined;
       const app: INestApplication = fastify
         ? module.createNestApplication(fastify)
-        : module.createNestApplication(options);
+        : module.createNestApplication(adapter(), options);
       if (fastify) {
         const server = fastify.getInstance();
         await server.register(fastifyCompress);
@@ -589,14 +592,14 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     expect(await client(PATHS.fingerprinted)(instance, init)).toMatchObject(PAID);
   });
 
-  if (platform === 'Express') {
+  if (platform !== 'Fastify') {
     it('does not take an empty object for the content of a body that no parser has read', async () => {
       const init = { body: '<a/>', headers: { 'content-type': 'application/xml' } };
       expect([await client(PATHS.emptyBody)(0, init), effects]).toMatchObject([{ status: 415 }, 0]);
     });
 
     it('compares the content of uploads on disk', async () => {
-      const post = client(PATHS.multer);
+      const post = client(platform === 'Express' ? PATHS.multer : PATHS.nodeMulter);
       const responses = [await post(0, upload('one')), await post(1, upload('one')), await post(1, upload('two'))];
       expect([...responses, effects]).toMatchObject([PAID, PAID, { status: 422 }, 1]);
     });

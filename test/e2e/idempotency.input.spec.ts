@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Body, Controller, Post, type INestApplication } from '@nestjs/common';
 import type { NestExpressApplication } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import fc from 'fast-check';
 import { randomUUID } from 'node:crypto';
@@ -13,6 +12,7 @@ import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/ind
 import { LockOptionsError } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { http1Platforms } from '../support/nest/platforms.js';
 import { nextTurn } from '../support/time.js';
 
 const LARGE_TEXT = `${'x'.repeat(600_000)}€`;
@@ -94,7 +94,7 @@ class Payments {
   }
 }
 
-describe.each(['Express', 'Fastify'])('on %s', (platform) => {
+describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
   let app: INestApplication;
   let warnings: string[];
 
@@ -103,10 +103,8 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
     const module = await Test.createTestingModule({ imports, controllers: [Payments] })
       .setLogger({ ...silent, warn: (line: string) => warnings.push(line) })
       .compile();
-    app =
-      platform === 'Fastify'
-        ? module.createNestApplication(new FastifyAdapter())
-        : module.createNestApplication<NestExpressApplication>().useBodyParser('json', { limit: '1mb' });
+    app = module.createNestApplication(adapter());
+    if (platform !== 'Fastify') (app as NestExpressApplication).useBodyParser('json', { limit: '1mb' });
     await app.listen(0, '127.0.0.1');
   });
   afterAll(() => app.close());

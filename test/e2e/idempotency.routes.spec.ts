@@ -21,7 +21,7 @@ import { timeout } from 'rxjs';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
-import { listen } from '../support/nest/platforms.js';
+import { http1Platforms, listen } from '../support/nest/platforms.js';
 import { Gate, nextTurn } from '../support/time.js';
 
 let runs = 0;
@@ -106,7 +106,7 @@ class Tenants {
   }
 }
 
-describe.each(['Express', 'Fastify'])('on %s', (platform) => {
+describe.each(http1Platforms)('on %s', (_, { adapter }) => {
   let url: string;
   let close: () => Promise<void>;
 
@@ -118,8 +118,7 @@ describe.each(['Express', 'Fastify'])('on %s', (platform) => {
       controllers: [Payments, Tenants],
     });
     const testing = await module.setLogger(silent).compile();
-    const app =
-      platform === 'Fastify' ? testing.createNestApplication(new FastifyAdapter()) : testing.createNestApplication();
+    const app = testing.createNestApplication(adapter());
     app.enableVersioning({ type: VersioningType.HEADER, header: 'version' });
     await app.listen(0, '127.0.0.1');
     url = await app.getUrl();

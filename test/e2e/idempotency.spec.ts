@@ -29,6 +29,7 @@ import {
 import { DistributedLock, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { http1Platforms } from '../support/nest/platforms.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -570,15 +571,17 @@ describe('@Idempotent', () => {
     }
   }
 
-  it.each(['Express', 'Fastify'])(
+  it.each(http1Platforms)(
     'distinguishes an empty body from a large one, and two large ones, on %s',
-    async (platform) => {
+    async (platform, { adapter }) => {
       const testing = await start({}, { controllers: [Orders] });
       const bodyLimit = 4_000_000;
       const app =
         platform === 'Fastify'
           ? testing.createNestApplication(new FastifyAdapter({ bodyLimit }))
-          : testing.createNestApplication<NestExpressApplication>().useBodyParser('json', { limit: bodyLimit });
+          : testing
+              .createNestApplication<NestExpressApplication>(adapter())
+              .useBodyParser('json', { limit: bodyLimit });
       await app.listen(0, '127.0.0.1');
       closing.unshift(() => app.close());
       const url = `${await app.getUrl()}/orders/x`;
@@ -593,12 +596,11 @@ describe('@Idempotent', () => {
     },
   );
 
-  it.each(['Express', 'Fastify'])(
+  it.each(http1Platforms)(
     'replays the status, headers and body of the first response, on %s',
-    async (platform) => {
+    async (_, { adapter }) => {
       const testing = await start({}, { controllers: [Orders] });
-      const app =
-        platform === 'Fastify' ? testing.createNestApplication(new FastifyAdapter()) : testing.createNestApplication();
+      const app = testing.createNestApplication(adapter());
       await app.listen(0, '127.0.0.1');
       closing.unshift(() => app.close());
       const url = await app.getUrl();

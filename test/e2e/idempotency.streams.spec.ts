@@ -1,8 +1,8 @@
 // Routes that write to the response themselves, with and without a middleware that replaces `end()`.
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Post, Res, type INestApplication } from '@nestjs/common';
+import type { AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import compression from 'compression';
 import type { ServerResponse } from 'node:http';
@@ -10,13 +10,14 @@ import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/ind
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { http1Platforms } from '../support/nest/platforms.js';
 import { Gate, nextTurn } from '../support/time.js';
 
 const cleanUps = useCleanUps();
 
 /** Starts an application with one route, and returns a function that reads its response. */
 async function serve(
-  adapter: ExpressAdapter | FastifyAdapter,
+  adapter: AbstractHttpAdapter,
   handler: (response: ServerResponse) => void,
   { records = memoryRecords(), logger = silent, compressed = false } = {},
 ): Promise<() => Promise<string>> {
@@ -47,10 +48,7 @@ function writeRows(response: ServerResponse): void {
   response.end('last');
 }
 
-describe.each([
-  ['Express', ExpressAdapter],
-  ['Fastify', FastifyAdapter],
-])('on %s', (_, Adapter) => {
+describe.each(http1Platforms)('on %s', (_, { adapter }) => {
   it('aborts the stream of a handler that has failed, even if its writer ends it later', async () => {
     let stream: ServerResponse;
     // Nest logs the error after it has dealt with the response.
@@ -60,7 +58,7 @@ describe.each([
       response.write('first,');
       throw new Error('The cursor has failed.');
     };
-    const post = await serve(new Adapter(), failing, { logger });
+    const post = await serve(adapter(), failing, { logger });
     await expect(post()).rejects.toThrow(/terminated|fetch failed/);
   });
 
@@ -70,7 +68,7 @@ describe.each([
     const gate = new Gate();
     records.complete = (...args) => gate.pass().then(() => complete(...args));
     let stream!: ServerResponse;
-    const post = await serve(new Adapter(), (response) => setImmediate(writeRows, (stream = response)), { records });
+    const post = await serve(adapter(), (response) => setImmediate(writeRows, (stream = response)), { records });
 
     const body = post();
     await gate.reached;
@@ -81,7 +79,7 @@ describe.each([
   });
 
   it('keeps an end() that the handler has replaced', async () => {
-    const post = await serve(new Adapter(), (response) => {
+    const post = await serve(adapter(), (response) => {
       const end = response.end.bind(response);
       response.end = (chunk: unknown) => end(`${String(chunk)},footer`);
       writeRows(response);

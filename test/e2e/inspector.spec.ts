@@ -8,8 +8,6 @@ import {
   type INestApplication,
   type NestInterceptor,
 } from '@nestjs/common';
-import { ExpressAdapter } from '@nestjs/platform-express';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
@@ -30,6 +28,7 @@ import { LockInspectorModule } from '../../lib/inspector/index.js';
 import type { InspectorState, LocksPage } from '../../lib/inspector/inspector-state.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../lib/testing/index.js';
+import { http1Platforms } from '../support/nest/platforms.js';
 
 /** A value that makes a key private. */
 const SECRET = 'jane.doe';
@@ -69,10 +68,7 @@ class Shop {
   async importAll(): Promise<void> {}
 }
 
-describe.each([
-  ['Express', () => new ExpressAdapter()],
-  ['Fastify', () => new FastifyAdapter()],
-])('the inspector on %s', (platform, adapter) => {
+describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => {
   let app: INestApplication;
   let locks: LockService;
   let origin: string;
@@ -371,7 +367,10 @@ describe.each([
     const response = await new Promise<IncomingMessage>((resolve, reject) =>
       get(origin, options, resolve).on('error', reject),
     );
-    expect(await readText(response)).toBe(await (await page()).text());
+    const body = await readText(response);
+    // That adapter refuses a fragment before it selects a route.
+    if (platform === 'platform-node') expect(response.statusCode).toBe(400);
+    else expect(body).toBe(await (await page()).text());
   });
 
   it('works with bodyParser: false', async () => {
@@ -383,7 +382,7 @@ describe.each([
   });
 
   // Fastify always has a parser, with a limit of its own.
-  if (platform === 'Express') {
+  if (platform !== 'Fastify') {
     it('limits the size of a body with bodyParser: false', async () => {
       await start(LockInspectorModule.forRoot(guarded), undefined, false);
       expect((await post('state', { prefix: 'x'.repeat(200_000) })).status).toBe(400);

@@ -18,7 +18,7 @@ import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { lockModule } from '../support/nest/application.js';
-import { listen, platforms } from '../support/nest/platforms.js';
+import { http1Platforms, listen } from '../support/nest/platforms.js';
 
 /** Emits when the test decides that the request has timed out. */
 const deadline = new Subject<void>();
@@ -106,7 +106,7 @@ class Orders {
   }
 }
 
-describe.each(platforms.slice(0, 2))('other interceptors on a locked handler, on %s', (_name, platform) => {
+describe.each(http1Platforms)('other interceptors on a locked handler, on %s', (_name, platform) => {
   let app: INestApplication;
   let url: string;
   let locks: LockService;

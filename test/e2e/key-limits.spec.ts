@@ -26,7 +26,7 @@ import { lockInTransaction, onceInTransaction } from '../../lib/transaction/inde
 import { useCleanUps } from '../support/clean-ups.js';
 import { failureOf } from '../support/failure.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
-import { listen, platforms } from '../support/nest/platforms.js';
+import { http1Platforms, listen } from '../support/nest/platforms.js';
 import { collectGarbage } from '../support/garbage.js';
 
 const MAX_LENGTH = 2_048;
@@ -265,7 +265,7 @@ class Shop {
   }
 }
 
-describe.each(platforms.slice(0, 2))('a route on %s', (_, { adapter }) => {
+describe.each(http1Platforms)('a route on %s', (_, { adapter }) => {
   async function serve() {
     const log = new ErrorLog();
     const app = (await compile({ controllers: [Shop] }, log)).createNestApplication(adapter(), {

@@ -48,7 +48,7 @@ import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Gauge, keysOf, lockModule, stack } from '../support/nest/application.js';
-import { listen, platforms, watchDisconnects } from '../support/nest/platforms.js';
+import { http1Platforms, listen, watchDisconnects } from '../support/nest/platforms.js';
 
 describe('a handler among interceptors', () => {
   useVirtualTime();
@@ -722,7 +722,7 @@ describe('the Observable of a service whose subscriber leaves', () => {
   });
 });
 
-describe.each(platforms.slice(0, 2))('on %s', (_, { adapter, open }) => {
+describe.each(http1Platforms)('on %s', (_, { adapter, open }) => {
   let gate: Gate;
   /** Suspends the step that runs beside the payment. */
   let otherStep: Gate;

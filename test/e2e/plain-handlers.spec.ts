@@ -13,7 +13,7 @@ import { Test } from '@nestjs/testing';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { ErrorLog } from '../support/nest/application.js';
-import { listen, platforms } from '../support/nest/platforms.js';
+import { http1Platforms, listen } from '../support/nest/platforms.js';
 
 @Injectable()
 class Orders {
@@ -72,7 +72,10 @@ let app: INestApplication | undefined;
 let url: string;
 const log = new ErrorLog();
 
-async function start(imports: DynamicModule[], adapter: object = platforms[0]![1].adapter()): Promise<LockService> {
+async function start(
+  imports: DynamicModule[],
+  adapter: object = http1Platforms[0]![1].adapter(),
+): Promise<LockService> {
   const module = await Test.createTestingModule({
     imports,
     controllers: [Shop, RequestShop],
@@ -98,7 +101,7 @@ const ask = async (path: string, headers: Record<string, string> = {}) => {
 };
 const LOCKED = [423, '1', '{"statusCode":423,"message":"Locked"}'];
 
-describe.each(platforms.slice(0, 2))(
+describe.each(http1Platforms)(
   'a locked service behind a plain controller, with interceptor: true, on %s',
   (_name, { adapter }) => {
     it.each([

@@ -61,7 +61,7 @@ import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { Gate, nextTurn, until } from '../../support/time.js';
 import { ErrorLog, lockModule } from '../../support/nest/application.js';
-import { listen, platforms, watchDisconnects, type Platform } from '../../support/nest/platforms.js';
+import { http1Platforms, listen, watchDisconnects, type Platform } from '../../support/nest/platforms.js';
 import { clientOf } from '../../support/nest/rpc-client.js';
 
 /** An error of the application that resembles one of the package. */
@@ -378,7 +378,7 @@ async function start(isLocked: boolean, { adapter, open }: Platform, { hasQueue,
   };
 }
 
-describe.each(platforms.slice(0, 2))('an application on %s', (name, platform) => {
+describe.each(http1Platforms)('an application on %s', (name, platform) => {
   /** Runs a scenario on both applications, requires the same observations, and returns the scenario's result. */
   async function compare<T>(scenario: (application: Application) => Promise<T>, setup?: Setup): Promise<T> {
     const observe = async (isLocked: boolean) => {

@@ -18,6 +18,7 @@ import { Field, GraphQLModule, ObjectType, Query, Resolver, Subscription } from 
 import { GrpcMethod, MessagePattern, RpcException, Transport, type MicroserviceOptions } from '@nestjs/microservices';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { NodeAdapter } from '@nestjs/platform-node';
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { Test } from '@nestjs/testing';
 import { SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets';
@@ -434,6 +435,7 @@ describe.each<[string, readonly Cell[], Type<object>, NestInterceptor[]]>([
   ['on Express', CELLS, ExpressAdapter, []],
   ['behind an interceptor', handlers, ExpressAdapter, [{ intercept: (_, next) => next.handle() }]],
   ['on Fastify', routes, FastifyAdapter, []],
+  ['on platform-node', routes, NodeAdapter, []],
 ])('%s', (_, cells, Adapter, interceptors) => {
   const store = testLocks();
   const log = new ErrorLog();

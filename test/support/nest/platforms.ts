@@ -2,6 +2,7 @@ import type { INestApplication } from '@nestjs/common';
 import type { AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { NodeAdapter } from '@nestjs/platform-node';
 import { once } from 'node:events';
 import { get } from 'node:http';
 import { connect, constants } from 'node:http2';
@@ -29,10 +30,16 @@ export interface Platform {
   open(url: string, path: string): Exchange;
 }
 
-/** Express and Fastify over HTTP/1, and Fastify over HTTP/2 without TLS. */
-export const platforms: [string, Platform][] = [
+/** Each of Nest's HTTP adapters. */
+export const http1Platforms: [string, Platform][] = [
   ['Express', { adapter: () => new ExpressAdapter(), open: overHttp1 }],
   ['Fastify', { adapter: () => new FastifyAdapter(), open: overHttp1 }],
+  ['platform-node', { adapter: () => new NodeAdapter(), open: overHttp1 }],
+];
+
+/** Also Fastify over HTTP/2, without TLS. */
+export const platforms: [string, Platform][] = [
+  ...http1Platforms,
   ['Fastify with HTTP/2', { adapter: () => new FastifyAdapter({ http2: true } as object), open: overHttp2 }],
 ];
 
