@@ -76,3 +76,8 @@ declare module 'ioredis-mock' {
 declare module 'istanbul-lib-instrument' {
   export function createInstrumenter(): { instrumentSync(source: string, file: string): string };
 }
+
+// The reader's own file, which exports the NodeSDK of OpenTelemetry.
+declare module '*/telemetry.js' {
+  export const sdk: { shutdown(): Promise<void> };
+}
