@@ -5,6 +5,7 @@ const LANGUAGES = {
     no: 'no',
     reach: { thread: 'one thread', process: 'one process', host: 'one host', network: 'all processes' },
     fencing: { none: 'no', global: 'global', 'per-key': 'per key' },
+    fencingNotes: { redis: ' (per key on a Cluster)' },
     expiry: { lease: '`ttl` expiry', session: 'session timeout' },
   },
   zh: {
@@ -13,6 +14,7 @@ const LANGUAGES = {
     no: '否',
     reach: { thread: '单个线程', process: '单个进程', host: '单台机器', network: '所有进程' },
     fencing: { none: '无', global: '全局递增', 'per-key': '按 key 递增' },
+    fencingNotes: { redis: '（集群上按 key 递增）' },
     expiry: { lease: '`ttl` 到期', session: '会话超时' },
   },
 };
@@ -31,7 +33,7 @@ export function guaranteesTable(stores, language = 'en') {
     ...stores.map(({ name, guarantees: { reach, fencing, survivesFailover, fifo, expiry } }) => [
       name,
       words.reach[reach],
-      words.fencing[fencing],
+      words.fencing[fencing] + (words.fencingNotes[name] ?? ''),
       say(survivesFailover),
       say(fifo),
       words.expiry[expiry],
