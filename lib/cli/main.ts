@@ -55,7 +55,7 @@ const OPTIONS = {
   table: { type: 'string' },
   schema: { type: 'string' },
   grant: { type: 'string' },
-  version: { type: 'boolean', short: 'v', default: false },
+  version: { type: 'boolean', default: false },
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 

@@ -12,10 +12,10 @@ const run = (...args) =>
 
 assert.match(run('--help').stdout, /^Usage: nestjs-distributed-lock/);
 
-for (const flag of ['--version', '-v']) {
-  const { status, stdout } = run(flag);
-  assert.deepEqual([status, stdout], [0, `${version}\n`]);
-}
+const printed = run('--version');
+assert.deepEqual([printed.status, printed.stdout], [0, `${version}\n`]);
+// Meant as "verbose", it must not replace the command and report a success.
+assert.equal(run('release', 'order:1', '--yes', '-v').status, 2);
 
 for (const [client, url, options = '{}'] of [
   ['ioredis', 'redis://127.0.0.1:1'],
