@@ -44,7 +44,8 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
       };
       return {
         ...module,
-        imports: [DiscoveryModule, LockJobsModule, ...imports],
+        // Nest puts the imports of forRootAsync() in the module. Only its older versions repeat them in the extras.
+        imports: [DiscoveryModule, LockJobsModule, ...(module.imports ?? imports)],
         controllers: [inspectorController(at, guards)],
         providers: [...(module.providers ?? []), settings],
       };

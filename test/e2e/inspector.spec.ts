@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Injectable,
+  Module,
   type CallHandler,
   type CanActivate,
   type DynamicModule,
@@ -436,6 +437,40 @@ describe('LockInspectorModule', () => {
     } finally {
       process.env['NODE_ENV'] = before;
     }
+  });
+
+  describe('with a provider from a module in `imports`', () => {
+    @Injectable()
+    class Config {
+      createLockInspectorOptions() {
+        return { showKeys: true };
+      }
+    }
+
+    @Module({ providers: [Config], exports: [Config] })
+    class ConfigModule {}
+
+    @Injectable()
+    class ConfiguredGuard extends OperatorGuard {
+      constructor(readonly config: Config) {
+        super();
+      }
+    }
+
+    const imports = [ConfigModule];
+    const useFactory = () => ({});
+
+    it.each([
+      ['the guard of forRoot()', () => LockInspectorModule.forRoot({ imports, guard: ConfiguredGuard })],
+      [
+        'the guard of forRootAsync()',
+        () => LockInspectorModule.forRootAsync({ imports, guard: ConfiguredGuard, useFactory }),
+      ],
+      ['useFactory', () => LockInspectorModule.forRootAsync({ imports, inject: [Config], useFactory })],
+      ['useExisting', () => LockInspectorModule.forRootAsync({ imports, useExisting: Config })],
+    ])('resolves it for %s', async (_, inspector) => {
+      await expect(start(inspector)).resolves.toBeUndefined();
+    });
   });
 
   it.each([
