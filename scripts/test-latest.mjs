@@ -8,7 +8,7 @@ import { join } from 'node:path';
 
 /** Names and scopes. The tools, and the aliases of older clients such as `ioredis5`, keep their versions. */
 const UPGRADED = [
-  ...['@nestjs', 'reflect-metadata', 'rxjs', 'bullmq', 'nestjs-cls', '@nestjs-cls', '@ts-rest', '@orpc'],
+  ...['@nestjs', 'reflect-metadata', 'rxjs', 'bullmq', 'bull', 'nestjs-cls', '@nestjs-cls', '@ts-rest', '@orpc'],
   ...['ioredis', 'iovalkey', 'redis', 'redlock', '@sesamecare-oss/redlock'],
   ...['etcd3', '@grpc/grpc-js', 'node-zookeeper-client'],
   ...['mongodb', 'mongoose', 'bson', 'pg', 'postgres', 'mysql2', 'mariadb', 'better-sqlite3', '@photostructure/sqlite'],

@@ -27,7 +27,11 @@ export function addLockMetadata(prototype: object, name: string | symbol, method
   Reflect.defineMetadata(LOCKS, locks, method);
 }
 
-/** Records that a method runs under the lease of an idempotency record. */
+/**
+ * Records that a method runs under the lease of an idempotency record.
+ *
+ * @param id identifies the use of the decorator. Its description is the call site
+ */
 export function addRecordLease(prototype: object, name: string | symbol, method: object, id: symbol): void {
   Reflect.defineMetadata(RECORD_LEASE, id, prototype, name);
   Reflect.defineMetadata(RECORD_LEASE, id, method);
@@ -110,6 +114,12 @@ function handlerLocksOf(handler: object): readonly LockMetadata[] {
 export function isLockOfSuper(handler: object, lockId: symbol): boolean {
   const isThatLock = ({ id }: LockMetadata): boolean => id === lockId;
   return !locksOf(handler).some(isThatLock) && handlerLocksOf(handler).some(isThatLock);
+}
+
+/** Returns the call sites of a method's `@DistributedLock()` and `@Idempotent()`, ignoring the methods that it overrides. */
+export function declaredCallSites(prototype: object, name: string): string[] {
+  const lease = Reflect.getOwnMetadata(RECORD_LEASE, prototype, name) as symbol | undefined;
+  return [...declaredLocks(prototype, name).map(({ callSite }) => callSite), lease?.description ?? []].flat();
 }
 
 /** Whether a method has `@Idempotent()`. */

@@ -71,6 +71,12 @@ export function precedeGlobalInterceptors(config: ApplicationConfig, intercept: 
   } as NestInterceptor);
 }
 
+/** Returns the class that was passed to `apply()`. With `exclude()`, Nest registers a subclass of the same name. */
+export function appliedMiddleware<T extends { readonly name: string }>(registered: T): T {
+  const base = Reflect.getPrototypeOf(registered) as T;
+  return base.name === registered.name ? base : registered;
+}
+
 /** Returns the transports on which Nest calls a method as a handler. */
 export function transportsOf(method: object): (typeof HANDLER_METADATA)[number][1][] {
   return HANDLER_METADATA.flatMap(([key, transport]) => (Reflect.hasMetadata(key, method) ? [transport] : []));

@@ -1,6 +1,7 @@
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { Job } from '../../core/jobs/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
+import { appliedMiddleware } from '../nest-internals.js';
 
 /** One registration of a class as a provider or a controller. */
 export interface Registration {
@@ -14,8 +15,15 @@ export interface Registration {
 
 export interface DecoratedClass {
   readonly type: { readonly name: string; readonly prototype: object | null };
-  /** The registrations of the class, one for each instance. */
+  /**
+   * The registrations of the class, one for each instance. They omit enhancers and middleware, which Nest creates for
+   * each module that uses them, and never schedules.
+   */
   readonly registrations: readonly Registration[];
+  /** Whether `@UseFilters()` or `APP_FILTER` names the class. */
+  readonly isBoundAsFilter: boolean;
+  /** Whether a module applies the class as middleware. */
+  readonly isMiddleware: boolean;
   /** The election declared with `@LeaderElection()`, if any. */
   readonly election: Election | undefined;
   readonly methods: readonly {
@@ -26,34 +34,58 @@ export interface DecoratedClass {
   }[];
 }
 
-/** Yields the classes of an application's providers and controllers, with their election and job metadata. */
+/**
+ * Yields the classes of an application's providers, controllers, enhancers and middleware, with their election and job
+ * metadata. Nest registers middleware only when the application is initialized.
+ */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
+  const provided = [...discovery.getProviders(), ...discovery.getControllers()];
+  // Each module is one of its own providers.
+  const modules = [...new Set(provided.flatMap(({ host }) => host ?? []))];
+  const enhancers = modules.flatMap(({ injectables }) => [...injectables.values()]);
+  const middleware = new Set(
+    modules.flatMap(({ middlewares }) => [...middlewares.values()].flatMap(typesOf).map(appliedMiddleware)),
+  );
+  const filters = new Set([...provided, ...enhancers].filter(({ subtype }) => subtype === 'filter').flatMap(typesOf));
+
   const classes = new Map<DecoratedClass['type'], Map<unknown, Registration>>();
-  for (const wrapper of [...discovery.getProviders(), ...discovery.getControllers()]) {
+  for (const wrapper of provided) {
     if (wrapper.isAlias) continue;
-    const { metatype, instance, host } = wrapper as Omit<typeof wrapper, 'instance'> & { instance: unknown };
+    const instance: unknown = wrapper.instance;
     const registration = {
       instance,
-      module: host?.name,
+      module: wrapper.host?.name,
       // A getter, because Nest caches the result, which is wrong until all dependencies are resolved.
       get isStatic() {
         return wrapper.isDependencyTreeStatic();
       },
     };
-    // With `useFactory` or `useValue`, the class can be found only through the instance.
-    const typeOfInstance =
-      typeof instance === 'object' && Reflect.getPrototypeOf(Object(instance) as object)?.constructor;
-    for (const type of [metatype, typeOfInstance]) {
-      if (typeof type === 'function')
-        classes.set(type, (classes.get(type) ?? new Map<unknown, Registration>()).set(instance, registration));
-    }
+    for (const type of typesOf(wrapper))
+      classes.set(type, (classes.get(type) ?? new Map<unknown, Registration>()).set(instance, registration));
   }
+  for (const type of [...enhancers.flatMap(typesOf), ...middleware])
+    if (!classes.has(type)) classes.set(type, new Map());
+
   for (const [type, registrations] of classes) {
     const prototype = (type.prototype ?? {}) as Record<string, unknown>;
     const methods = scanner.getAllMethodNames(prototype).flatMap((name) => {
       const method = prototype[name];
       return typeof method === 'function' ? [{ name, method, jobs: Job.allOf(prototype, name) }] : [];
     });
-    yield { type, registrations: [...registrations.values()], election: electionOf(type), methods };
+    yield {
+      type,
+      registrations: [...registrations.values()],
+      isBoundAsFilter: filters.has(type),
+      isMiddleware: middleware.has(type),
+      election: electionOf(type),
+      methods,
+    };
   }
+}
+
+function typesOf({ metatype, instance }: { metatype: unknown; instance: unknown }): DecoratedClass['type'][] {
+  // With `useFactory` or `useValue`, the class can be found only through the instance.
+  const typeOfInstance =
+    typeof instance === 'object' && Reflect.getPrototypeOf(Object(instance) as object)?.constructor;
+  return [metatype, typeOfInstance].filter((type) => typeof type === 'function');
 }
