@@ -2,7 +2,8 @@
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
-import { hasSentError } from '../nest/interceptors/transports.js';
+import { abandonForLostBody } from '../nest/interceptors/handler-errors.js';
+import { hasSentError, watchBody } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
@@ -105,6 +106,7 @@ async function replayOrExecute(
   request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
+  const isBodyLost = watchBody(request.context);
   const found = await runtime.acquire(call);
   if (found.kind === 'response') {
     replaceResponse(response, found);
@@ -116,6 +118,10 @@ async function replayOrExecute(
     // An interceptor has responded during the wait, so a run now could not be replayed.
     await found.release();
     throw new RequestAbandoned();
+  }
+  if (isBodyLost()) {
+    await found.release();
+    throw abandonForLostBody(runtime, request.context);
   }
   return executeAndRecord(runtime, call, found, request, response);
 }

@@ -22,6 +22,7 @@ export {
   ParseIntPipe,
   ParseUUIDPipe,
   Post,
+  Res,
   UseGuards,
   UseInterceptors,
   type ArgumentsHost,

@@ -86,6 +86,16 @@ export function logUndelivered(source: object, name: string, error: unknown): vo
   warnOfFailure(source, `${name} failed after its caller had gone`, error);
 }
 
+/**
+ * Logs that a route is not started because its body has been discarded, and returns the error that ends the request.
+ * A handler that waited for the body would never end, and would keep its key.
+ */
+export function abandonForLostBody(source: object, context: ExecutionContext): RequestAbandoned {
+  const reason = 'it was not started, because the body of its request was discarded unread';
+  logUndelivered(source, nameOf(context), new Error(reason));
+  return new RequestAbandoned(reason);
+}
+
 const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
 
 /**

@@ -1,7 +1,7 @@
 // What `LockInterceptor` needs to know about each of Nest's transports.
 import type { EventEmitter } from 'node:events';
-import { ServerResponse } from 'node:http';
-import { Http2ServerResponse } from 'node:http2';
+import { ServerResponse, type IncomingMessage } from 'node:http';
+import { Http2ServerRequest, Http2ServerResponse } from 'node:http2';
 import type { ExecutionContext } from '@nestjs/common';
 import { EMPTY } from 'rxjs';
 import { SharedListener } from '../../utils/shared-listener.js';
@@ -76,6 +76,31 @@ export function hasSentError(context: ExecutionContext): boolean {
 /** Whether the transport shows that the client has received an error, has disconnected or has cancelled its call. */
 export function hasClientGivenUp(context: ExecutionContext): boolean {
   return hasSentError(context) || isClientGone(context) || grpcCallOf(context)?.cancelled === true;
+}
+
+/**
+ * Returns a function that tells whether Node has discarded the body of an HTTP request unread, as it does when the
+ * client disconnects or a response is sent. Call it before a wait.
+ */
+export function watchBody(context: ExecutionContext): () => boolean {
+  const response = httpResponseOf(context);
+  if (response === undefined) return () => false;
+  const request = response.req;
+  // After a response, Node drains the body, which then looks as if it had been read.
+  const hasNoReader = request.readableFlowing === null;
+  return () =>
+    (isClientGone(context) ? !request.readableDidRead : hasNoReader && response.writableEnded) && hadContent(request);
+}
+
+/** Whether a request that Node has aborted or drained had a body, or may have had one that never arrived. */
+function hadContent(request: IncomingMessage | Http2ServerRequest): boolean {
+  const length = request.headers['content-length'];
+  if (length !== undefined) return Number(length) > 0;
+  if (request instanceof Http2ServerRequest) {
+    const { endAfterHeaders, readableDidRead, readableEnded } = request.stream;
+    return !endAfterHeaders && (readableDidRead || !readableEnded);
+  }
+  return request.readableDidRead || request.readableLength > 0 || !request.complete;
 }
 
 /** An HTTP/1 or HTTP/2 response, or a socket. It emits `close` when the client disconnects. */

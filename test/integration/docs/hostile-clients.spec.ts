@@ -5,10 +5,14 @@ import { Test } from '@nestjs/testing';
 import * as library from 'nestjs-distributed-lock';
 import { fakeLockService, testLocks, withTestLocks } from 'nestjs-distributed-lock/testing';
 import { randomUUID } from 'node:crypto';
+import { interval, map } from 'rxjs';
 import request from 'supertest';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { classesOf, examples, runnable } from '../../support/documentation.js';
+import { classesOf, examples, importAll, importedNames, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { keysOf, lockModule } from '../../support/nest/application.js';
+import { http1Platforms, listen } from '../../support/nest/platforms.js';
+import { until } from '../../support/time.js';
 
 const HOLDER = 'web-1:4711';
 const cleanUps = useCleanUps();
@@ -67,4 +71,28 @@ it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
   locks.contend('internal-name', HOLDER);
   const { text } = await post('/').expect(409);
   expect(text).not.toMatch(new RegExp(`internal-name|${HOLDER}`));
+});
+
+it('nest.md: a feed keeps no key for a client that has left, before or after its turn', async () => {
+  const example = exampleOf('docs/guides/nest.md', "once(signal, 'abort')");
+  const Feed = runnable(example, { ...SCOPE, ...(await importAll(importedNames(example.code))) }) as common.Type;
+  common.Controller()(Feed);
+  const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Feed] })
+    .setLogger(silent)
+    .compile();
+  const app = module.createNestApplication();
+  app.use((incoming: object, _: unknown, next: () => void) => (Object.assign(incoming, { user: { id: 1 } }), next()));
+  cleanUps.push(() => app.close());
+  const feed = interval(5).pipe(map((data) => ({ data })));
+  Object.assign(app.get(Feed), { locks: app.get(library.LockService), feed });
+  const [url, keys, { open }] = [await listen(app), keysOf(app), http1Platforms[0]![1]];
+
+  const holder = open(url, 'feed');
+  await holder.begun;
+  const waiter = open(url, 'feed');
+  await until(async () => (await keys.waiting('feed:1')) === 1);
+  waiter.leave();
+  await until(async () => (await keys.waiting('feed:1')) === 0);
+  holder.leave();
+  await until(() => keys.free('feed:1'));
 });
