@@ -67,6 +67,7 @@ export const features: Group = (runNode, { nest, node }) => {
     ['an idempotent route replays its response', ['idempotency.mjs']],
     ['handlers get lock errors and cover their interceptors, with no prototype modified', ['handlers.mjs']],
     ['a route responds if its file fails during the release, or if it has @Res() and is skipped', ['downloads.mjs']],
+    ['a generator that is garbage-collected releases its lock', ['--expose-gc', 'dropped-generators.mjs']],
     ['locks are granted in every shutdown hook', ['shutdown.mjs']],
     ['the start-up warns only if Nest ignores the position of the hooks', ['hook-order.mjs']],
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],

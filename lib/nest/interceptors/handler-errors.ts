@@ -24,7 +24,7 @@ export function nameOf(context: ExecutionContext): string {
 /**
  * Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is.
  *
- * @param source see {@link warnOfFailure}
+ * @param source see {@link throttledWarningOf}
  */
 export async function exceptionFor(source: object, context: ExecutionContext, error: unknown): Promise<unknown> {
   if (!isLockException(error)) return error;
@@ -96,19 +96,36 @@ export function abandonForLostBody(source: object, context: ExecutionContext): R
   return new RequestAbandoned(reason);
 }
 
-const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
+/** Logs that a locked generator has kept its key until it was garbage-collected. */
+export function logDroppedGenerator(source: object, callSite: string, key: string): void {
+  throttledWarningOf(source)(
+    'a dropped generator',
+    () =>
+      `${callSite}: its generator was dropped before its end, and kept "${key}" locked until it was garbage-collected. ` +
+      'End each iteration, with for await or return(). To send it as a stream, use pipeline() instead of pipe().',
+  );
+}
 
 /**
  * Logs the failure of a call, with a throttle for each class of error: the waiters of one key tend to fail together.
  *
+ * @param source see {@link throttledWarningOf}
+ */
+function warnOfFailure(source: object, what: string, error: unknown): void {
+  const { constructor } = Object(error) as { constructor?: { name: string } };
+  throttledWarningOf(source)(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
+}
+
+const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
+
+/**
  * @param source the interceptor, module or handler that logs. Each has a throttle of its own, so that the applications
  *   of a process do not silence each other
  */
-function warnOfFailure(source: object, what: string, error: unknown): void {
+function throttledWarningOf(source: object): ReturnType<typeof throttledLog> {
   const warn = throttledWarnings.get(source) ?? throttledLog((line) => logger.warn(printable(line)));
   throttledWarnings.set(source, warn);
-  const { constructor } = Object(error) as { constructor?: { name: string } };
-  warn(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
+  return warn;
 }
 
 /**

@@ -77,11 +77,11 @@ export class LockScope {
   acquire(
     lockId: symbol,
     underLock: (body: LockBody<unknown>) => Promise<unknown>,
-    handler: () => unknown,
+    handler: LockBody<unknown>,
   ): Promise<unknown> {
     return this.hold(lockId, (deliver) =>
       underLock(async (lock) => {
-        const outcome = attempt(() => Promise.resolve(handler()));
+        const outcome = attempt(() => Promise.resolve(handler(lock)));
         await outcome.catch(ignore);
         // With `onLost: 'throw'`, the call must fail now, while an interceptor can still roll back.
         if (lock.held) await deliver(outcome);
