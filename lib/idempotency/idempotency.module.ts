@@ -60,6 +60,7 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
     @Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime,
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(Shutdown) private readonly shutdown: Shutdown,
     @Inject(Startup) startup: Startup,
   ) {
     startup.join(this);
@@ -70,7 +71,7 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
       await this.runtime.start();
     } catch (error) {
       // Nest runs no shutdown hook after a failed start.
-      await this.runtime.close();
+      await this.shutdown.closeAtOnce();
       throw error;
     }
   }

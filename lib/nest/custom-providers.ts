@@ -31,7 +31,7 @@ export class CustomProviders {
 
   /** Drops the applications that have closed. Their objects are supplied first, so that a late call reports that. */
   removeClosed(): void {
-    this.#supplySingletons();
+    this.#supplySingletons(this.#applications.filter(({ ref }) => ref.isClosed));
     this.#applications = this.#applications.filter(({ ref }) => !ref.isClosed);
   }
 
@@ -44,7 +44,7 @@ export class CustomProviders {
   /** Gives an object its reference, unless it belongs to no module or could belong to several. */
   supply(object: object): 'ambiguous' | undefined {
     // The object cannot be found by identity if its provider holds a Proxy of it.
-    this.#supplySingletons();
+    this.#supplySingletons(this.#applications);
     if (!this.needsRef(object)) return undefined;
     const [owner, other] = this.#applications.filter((application) => mayProvide(application, object));
     if (other !== undefined) return 'ambiguous';
@@ -52,12 +52,12 @@ export class CustomProviders {
     return undefined;
   }
 
-  #supplySingletons(): void {
-    for (const application of this.#applications) {
+  #supplySingletons(applications: readonly Application[]): void {
+    for (const application of applications) {
       const providers = providersOf(application);
       // Only Nest knows which of several configurations of the module a provider can see.
       if (providers.filter(({ token }) => token === application.token).length > 1) continue;
-      for (const { instance } of providers)
+      for (const instance of providers.map(instanceOf))
         if (this.#isDecorated(instance) && this.needsRef(instance)) this.#set(instance, application.ref);
     }
   }
@@ -76,9 +76,20 @@ function providersOf({ modules }: Application) {
   return [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
 }
 
+/** From Nest 10.4.15 to 11.0.0, reading the instance of a provider that has failed overflows the stack. */
+function instanceOf(provider: { readonly instance: unknown }): unknown {
+  try {
+    return provider.instance;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Nest does not list the objects of a request-scoped or transient factory, so they are matched by its token. */
 function mayProvide(application: Application, object: object): boolean {
-  return providersOf(application).some(({ instance, token, isFactory, isTransient }) => {
+  return providersOf(application).some((provider) => {
+    const { token, isFactory, isTransient } = provider;
+    const instance = instanceOf(provider);
     if (instance === object) return true;
     const isUnlisted = isFactory && (isTransient || !instance);
     return isUnlisted && typeof token === 'function' && token.prototype !== undefined && object instanceof token;

@@ -29,6 +29,14 @@ async function compile(providers: Provider[], imports: ModuleMetadata['imports']
   return { app, requests: () => spies.reduce((sum, spy) => sum + spy.mock.calls.length, 0) };
 }
 
+class UnknownStore {
+  @DistributedLock('key', { store: 'typo' })
+  async run(): Promise<void> {}
+}
+
+@LeaderElection('feed')
+class WithoutHooks {}
+
 describe.each<[string, MethodDecorator]>([
   ['@DistributedLock', DistributedLock('key') as MethodDecorator],
   ['@WithoutOverlapping', WithoutOverlapping()],
@@ -90,6 +98,28 @@ describe.each<[string, MethodDecorator]>([
     await expect(value.useValue.run()).rejects.toMatchObject({ name: 'LockShutdownError' });
     await compile([value]);
     expect(await value.useValue.run()).toBe('ran');
+  });
+
+  it('does not move a value to an earlier application that has failed', async () => {
+    const value = { provide: Orders, useValue: new Orders() };
+    const failing = { provide: 'database', useFactory: () => Promise.reject(new Error('no database')) };
+    await expect(compile([value, failing]).then(() => 'compiled')).rejects.toThrow('no database');
+    await (await compile([value])).app.close();
+    const { requests } = await compile([value]);
+    await value.useValue.run();
+    expect(requests()).toBe(1);
+  });
+
+  it.each([
+    ['a lock', UnknownStore],
+    ['an election', WithoutHooks],
+  ])('ignores an application whose start-up has refused %s', async (_kind, refused) => {
+    const scoped = { ...factory, scope: Scope.REQUEST };
+    const { app: failed } = await compile([scoped, refused]);
+    apps.pop();
+    await expect(failed.init().then(() => 'started')).rejects.toMatchObject({ code: 'LOCK_OPTIONS' });
+    const { app } = await compile([scoped]);
+    expect(await (await app.resolve(Orders)).run()).toBe('ran');
   });
 
   it('names the fix for an object that is not provided', async () => {

@@ -396,3 +396,13 @@ describe('IdempotencyModule with lazyConnect', () => {
     await expectNoFurtherAttempt(server);
   });
 });
+
+it('closes the lock store if a record store fails the start-up', async () => {
+  const [store, records] = [memoryStore(), memoryRecords()];
+  const close = jest.spyOn(store, 'close');
+  records.open = () => Promise.reject(WRONG_PASSWORD);
+  const imports = [LockModule.forRoot({ store }), IdempotencyModule.forRoot({ records })];
+  const app = await Test.createTestingModule({ imports }).setLogger(new ErrorLog()).compile();
+  expect(await failureOf(app.init())).toBe(WRONG_PASSWORD);
+  expect(close).toHaveBeenCalled();
+});

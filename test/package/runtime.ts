@@ -72,6 +72,7 @@ export const features: Group = (runNode, { nest, node }) => {
     ['the start-up warns only if Nest ignores the position of the hooks', ['hook-order.mjs']],
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
+    ['an application that has failed to start affects no other', ['failed-start.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
     ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
     ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],

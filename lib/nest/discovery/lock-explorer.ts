@@ -3,6 +3,7 @@ import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
+import { Shutdown } from '../lifecycle.module.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { refuseContractHandler } from '../method-decorator.js';
 import { refuseGrpcStream } from '../nest-internals.js';
@@ -20,6 +21,7 @@ export class LockExplorer implements OnModuleInit {
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
+    @Inject(Shutdown) private readonly shutdown: Shutdown,
   ) {}
 
   /**
@@ -32,7 +34,7 @@ export class LockExplorer implements OnModuleInit {
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
     } catch (error) {
       // Nest does not close an application that failed to start, and open connections would keep the process alive.
-      await this.runtime.engine.close(0);
+      await this.shutdown.closeAtOnce();
       throw error;
     }
     this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');

@@ -4,6 +4,7 @@ import { detailOf, LockOptionsError } from '../../core/errors/index.js';
 import { Campaign } from '../../core/runtime/campaign.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { inBackground } from '../../utils/async-context.js';
+import { Shutdown } from '../lifecycle.module.js';
 import { RunOnce } from '../run-once.js';
 import { Candidate, type Participant } from './candidate.js';
 import { electionOf, type Election } from './leader-election.decorator.js';
@@ -17,6 +18,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
+    @Inject(Shutdown) private readonly shutdown: Shutdown,
   ) {}
 
   /** @throws LockOptionsError if a provider cannot be a candidate, or the options of an election cannot be met */
@@ -26,7 +28,7 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
       this.discover();
     } catch (error) {
       // Nest does not close an application that failed to start, and open connections would keep the process alive.
-      await this.runtime.engine.close(0);
+      await this.shutdown.closeAtOnce();
       throw error;
     }
   }
