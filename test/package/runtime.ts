@@ -73,6 +73,7 @@ export const features: Group = (runNode, { nest, node }) => {
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
     ['an application that has failed to start affects no other', ['failed-start.mjs']],
+    ['a lock on a filter or a middleware is refused', ['unawaited-methods.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
     ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
     ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],
