@@ -1,6 +1,6 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { durationUnitWarnings, optionError, requireOptions, rules } from './core/options/index.js';
+import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import {
   resolveModuleOptions,
@@ -16,9 +16,8 @@ import { LockExplorer } from './nest/discovery/lock-explorer.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
-import { forwardService, provideRef, requireSingletonOptions } from './nest/module-providers.js';
+import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from './nest/module-providers.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
-import { show } from './utils/show.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -132,15 +131,7 @@ export class LockModule extends definition.ConfigurableModuleClass {
    * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
    */
   static override forRootAsync(options: LockModuleAsyncOptions): DynamicModule {
-    requireOptions(options, 'LockModule.forRootAsync()', '{ useFactory: () => ({ store: memoryStore() }) }');
-    const { useFactory, useClass, useExisting } = options;
-    if (typeof useFactory !== 'function' && useClass === undefined && useExisting === undefined) {
-      throw optionError(
-        'LockModule.forRootAsync()',
-        `useFactory is ${show(useFactory)}, but must be a function that returns the options, unless ` +
-          'useClass or useExisting names a class that does',
-      );
-    }
+    requireOptionsSource('LockModule', '{ store: memoryStore() }', options);
     return super.forRootAsync(options);
   }
 }

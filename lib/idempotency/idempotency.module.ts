@@ -13,7 +13,7 @@ import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
-import { forwardService, provideRef, requireSingletonOptions } from '../nest/module-providers.js';
+import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
 import {
   isClsTransactional,
   isRouteHandler,
@@ -121,8 +121,13 @@ function configuredProviders(): Provider[] {
   exports: [IdempotencyService],
 })
 export class IdempotencyModule extends definition.ConfigurableModuleClass {
-  /** Configures the module with options from a factory, which can inject providers such as `ConfigService`. */
+  /**
+   * Configures the module with options from a factory, which can inject providers such as `ConfigService`.
+   *
+   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
+   */
   static override forRootAsync(options: IdempotencyModuleAsyncOptions): DynamicModule {
+    requireOptionsSource('IdempotencyModule', '{ records: memoryRecords() }', options);
     return super.forRootAsync(options);
   }
 }

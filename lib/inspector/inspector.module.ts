@@ -2,6 +2,7 @@ import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@
 import { DiscoveryModule } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../nest/discovery/jobs.module.js';
+import { requireOptionsSource } from '../nest/module-providers.js';
 import { DeclaredLocks } from './declared-locks.js';
 import {
   INSPECTOR_SETTINGS,
@@ -75,9 +76,11 @@ export class LockInspectorModule extends definition.ConfigurableModuleClass {
   /**
    * Configures the page with options from a factory, which can inject providers such as `ConfigService`.
    *
-   * @throws LockOptionsError for the same options as `forRoot()`
+   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set, and for the same options as
+   * `forRoot()`
    */
   static override forRootAsync(options: LockInspectorModuleAsyncOptions): DynamicModule {
+    requireOptionsSource('LockInspectorModule', '{ showKeys: false }', options);
     return super.forRootAsync(options);
   }
 }

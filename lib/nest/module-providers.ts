@@ -1,8 +1,32 @@
-// The providers that LockModule and IdempotencyModule have in common.
+// The providers and the checks that the modules have in common.
 import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../core/errors/index.js';
+import { optionError, requireOptions } from '../core/options/index.js';
+import { show } from '../utils/show.js';
 import { RuntimeRef } from './runtime-ref.js';
+
+/**
+ * Validates the argument of a module's `forRootAsync()`. Nest would report only a missing dependency.
+ *
+ * @param example the options that a factory returns
+ * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
+ */
+export function requireOptionsSource(
+  module: string,
+  example: string,
+  options: { readonly useFactory?: unknown; readonly useClass?: unknown; readonly useExisting?: unknown },
+): void {
+  const callSite = `${module}.forRootAsync()`;
+  requireOptions(options, callSite, `{ useFactory: () => (${example}) }`);
+  const { useFactory, useClass, useExisting } = options;
+  if (typeof useFactory === 'function' || useClass !== undefined || useExisting !== undefined) return;
+  throw optionError(
+    callSite,
+    `useFactory is ${show(useFactory)}, but must be a function that returns the options, unless ` +
+      'useClass or useExisting names a class that does',
+  );
+}
 
 /** Returns the provider of a module's {@link RuntimeRef}. */
 export function provideRef<T>(token: new () => RuntimeRef<T>): FactoryProvider {

@@ -11,6 +11,8 @@ import {
   type LockModuleOptions,
   type LockStore,
 } from '../../lib/index.js';
+import { IdempotencyModule } from '../../lib/idempotency/index.js';
+import { LockInspectorModule } from '../../lib/inspector/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
@@ -196,6 +198,21 @@ describe('LockModule', () => {
       'forRootAsync({})',
       () => LockModule.forRootAsync({}),
       /forRootAsync\(\): useFactory is undefined, but must be a function/,
+    ],
+    [
+      'forRootAsync({}) of IdempotencyModule',
+      () => IdempotencyModule.forRootAsync({}),
+      /^IdempotencyModule\.forRootAsync\(\): useFactory is undefined/,
+    ],
+    [
+      'forRootAsync() of IdempotencyModule',
+      () => IdempotencyModule.forRootAsync(undefined as never),
+      /^IdempotencyModule\.forRootAsync\(\): the options are undefined/,
+    ],
+    [
+      'forRootAsync({}) of LockInspectorModule',
+      () => LockInspectorModule.forRootAsync({}),
+      /^LockInspectorModule\.forRootAsync\(\): useFactory is undefined/,
     ],
     [
       'options instead of a factory',
