@@ -13,6 +13,8 @@ export async function startRuntime(
   const { stores, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
   const engine = new LockEngine({ stores, label: instance, handOff, clock });
   if (logger) logLockEvents(engine.events, logger);
+  if (logger && !defaults.enabled)
+    logger.warn('Locking is disabled (enabled: false): calls can overlap, and every instance runs each job and leads.');
   publishLockEvents(engine.events);
   try {
     await telemetry?.attach(engine);

@@ -372,6 +372,19 @@ describe('LockModule', () => {
     expect(warned).toEqual([expect.stringMatching(/configures 3 LockModules.*LockModule\.forRoot\(\{ stores/)]);
   });
 
+  it.each([
+    [false, [expect.stringMatching(/^Locking is disabled \(enabled: false\)/)]],
+    [true, []],
+  ])('warns once at start-up only if locking is off (enabled: %s)', async (enabled, expected) => {
+    const warned: string[] = [];
+    const logger = { ...silent, warn: (line: string) => void warned.push(line) };
+    const imports = [LockModule.forRoot({ store: memoryStore(), enabled })];
+    const app = await (await Test.createTestingModule({ imports }).setLogger(logger).compile()).init();
+    await app.get(LockService).withLock('k', () => undefined);
+    await app.close();
+    expect(warned).toEqual(expected);
+  });
+
   it('runs callbacks without a lock when disabled, and throws when the fencing token is read', async () => {
     const { store, count } = counting();
     store.acquire = () => fail();

@@ -35,6 +35,12 @@ describe('createLockService()', () => {
     expect(held).toBe(true);
   });
 
+  it('warns if locking is disabled', async () => {
+    const warn = jest.fn();
+    await using _locks = await createLockService({ enabled: false, logger: { ...silent, warn } });
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('enabled: false')]]);
+  });
+
   it('warns of a job that is still running after shutdownTimeout', async () => {
     const warn = jest.fn();
     const locks = await createLockService({ store: memoryStore(), logger: { ...silent, warn } });

@@ -486,6 +486,7 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     },
   ],
   [/is open: memory/, () => startLocks()],
+  [/Locking is disabled/, () => startLocks({ enabled: false })],
   [
     /^KEY |^order:7 /,
     async () => {
