@@ -146,6 +146,19 @@ describe('@LeaderElection', () => {
     await until(() => feed.terms.length === 1);
   });
 
+  it('is refused with two LockModules, each of which would elect a leader', async () => {
+    const stores = [memoryStore(), memoryStore()];
+    const closings = stores.map((store) => jest.spyOn(store, 'close'));
+    const imports = stores.map((store) => LockModule.forRoot({ store }));
+    const app = await Test.createTestingModule({ imports, providers: [Feed] })
+      .setLogger(logger)
+      .compile();
+    expect(await app.init().then(() => 'started', String)).toMatch(
+      /@LeaderElection\("feed"\) on Feed: .*2 LockModules.*forRoot\(\{ stores/,
+    );
+    for (const close of closings) expect(close).toHaveBeenCalled();
+  });
+
   it('an invalid candidate is refused at start-up', async () => {
     const start = (...providers: Type[]) =>
       instance(testLocks(), 'a', ...providers).catch((error: unknown) => String(error));

@@ -39,7 +39,9 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
   }
 
   private discover(): void {
-    for (const wrapper of [...this.discovery.getProviders(), ...this.discovery.getControllers()]) {
+    const providers = this.discovery.getProviders();
+    const modules = providers.filter(({ token }) => token === LockRuntime).length;
+    for (const wrapper of [...providers, ...this.discovery.getControllers()]) {
       const { metatype, instance } = wrapper as { metatype: unknown; instance: unknown };
       // With `useFactory` or `useValue`, the class can be found only through the instance.
       const type = [metatype, (instance as object | null | undefined)?.constructor].find(
@@ -48,6 +50,12 @@ export class LeaderElections implements OnModuleInit, OnApplicationBootstrap {
       const election = type && electionOf(type);
       if (election === undefined) continue;
       const callSite = `@LeaderElection("${election.key}") on ${type?.name}`;
+      if (modules > 1) {
+        throw new LockOptionsError(
+          `${callSite}: this application configures ${modules} LockModules, and each would elect a leader. ` +
+            "Configure one, with LockModule.forRoot({ stores: { default: …, other: … } }), and select the store with the election's option store.",
+        );
+      }
       if (wrapper.isTransient || !wrapper.isDependencyTreeStatic()) {
         throw new LockOptionsError(
           `${callSite}: the provider is request-scoped or transient, or depends on one that is. Only a singleton can lead.`,
