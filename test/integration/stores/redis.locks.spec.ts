@@ -1,6 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { EXCLUSIVE, modeOf, SHARED, type LockStore, type StoreHold } from '../../../lib/core/contract/index.js';
+import { RedisConnection } from '../../../lib/stores/redis/client/redis-connection.js';
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { NO_CHANNEL } from '../../../lib/stores/redis/store/script-includes.js';
@@ -332,6 +333,26 @@ describe('the hand-off', () => {
     await take(a, key, { ttl: 1_500 });
     await take(b, key, { wait: true });
     expect(performance.now() - taken).toBeGreaterThanOrEqual(1_500);
+  });
+
+  it.each([SHARED, modeOf(2)])('wakes the waiter for %j behind a writer that gives up', async (mode) => {
+    fresh();
+    const [a, b, c] = await Promise.all([open(), open(), open()]);
+    await take(a, key, { mode, ttl: NEVER });
+    const writer = await queue(b);
+    const reader = await queue(c, { mode });
+    await b.abandon(key, writer.asked.owner);
+    await until(() => reader.settled.hold !== undefined, 5_000);
+  });
+
+  it('abandons the wait for an exclusive key with one command', async () => {
+    fresh();
+    const [a, b] = await Promise.all([open(), open()]);
+    await take(a, key, { ttl: NEVER });
+    const writer = await queue(b);
+    const run = jest.spyOn(RedisConnection.prototype, 'run');
+    await b.abandon(key, writer.asked.owner);
+    expect(run).toHaveBeenCalledTimes(1);
   });
 
   it('releases a reservation whose owner is no longer waiting', async () => {

@@ -39,7 +39,7 @@ interface AcquireCall extends LeaseRequest {
 /** Typed wrappers around the lock scripts. */
 export class RedisLocks implements Releaser {
   /**
-   * Whether this process has ever requested a shared lock or a permit. If not, clean-up can skip the shared scripts.
+   * Whether this process has ever requested a shared lock or a permit. If not, none of its owners is a shared holder.
    */
   #shares = false;
   /** Releases shared locks and permits. */
@@ -71,16 +71,19 @@ export class RedisLocks implements Releaser {
   }
 
   /** Leaves the queue, and releases the key if the owner holds it. */
-  release(key: string, owner: string): Promise<boolean> {
+  async release(key: string, owner: string): Promise<boolean> {
     if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
-    return this.#release(key, owner);
+    // An exclusive owner does not hold a key that is shared.
+    return (await this.#release(key, owner)).reply === true;
   }
 
   /** Like {@link release}, for an owner that may still have requests in flight. */
   async abandon(key: string, owner: string): Promise<void> {
     await this.connection.settled(this.keys.lock(key));
-    await this.release(key, owner);
-    if (this.#shares) await this.shared.release(key, owner);
+    if (this.connection.hasLateCalls) this.#releaseAgain(key, owner, false);
+    const { reply } = await this.#release(key, owner);
+    // On a shared key, only this script wakes the waiters that the owner has kept from joining the holders.
+    if (this.#shares || reply === 'shared') await this.shared.release(key, owner);
   }
 
   /** Releases a shared lock or a permit, and leaves the queue. */
@@ -169,10 +172,9 @@ export class RedisLocks implements Releaser {
   }
 
   /** @param expected the required prefix of the lock's value. Default: `owner:` */
-  async #release(key: string, owner: string, expected?: string): Promise<boolean> {
+  #release(key: string, owner: string, expected?: string): Promise<TimedReply<boolean | 'shared'>> {
     const args = expected === undefined ? [owner, this.queue()] : [owner, this.queue(), expected];
-    // An exclusive owner does not hold a key that is shared.
-    return (await this.connection.run(releaseScript, this.#lockAndQueue(key), args)).reply === true;
+    return this.connection.run(releaseScript, this.#lockAndQueue(key), args);
   }
 
   /** Runs a script whose writes replicas must confirm if `waitReplicas` is set. */
