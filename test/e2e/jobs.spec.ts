@@ -767,6 +767,23 @@ describe('at start-up', () => {
     expect(warnings).toEqual([expect.stringContaining('ends with the session')]);
   });
 
+  it("with guarantee: 'correctness', the advice on a session store can be followed", async () => {
+    const { store: consensus } = testLocks({
+      guarantees: { expiry: 'session', reach: 'network', survivesFailover: true },
+    }).options;
+    const stores = { default: consensus!, jobs: memoryStore() };
+    const start = (store: string, guarantee: LockModuleOptions['guarantee']) =>
+      instance('a', [jobWith(cron(), OnOneInstance({ store }))], { store: undefined, stores, guarantee });
+
+    await start('default', 'correctness');
+    expect(warnings.splice(0)).toEqual([
+      expect.stringMatching(/move guarantee: 'correctness' from the module to the locks.*, and give jobs a Redis/),
+    ]);
+    await expect(start('jobs', 'correctness')).rejects.toThrow('for a job or @LeaderElection(), in the module');
+    await start('jobs', undefined);
+    expect(warnings).toEqual([]);
+  });
+
   it('@OnOneInstance without a schedule causes a warning', async () => {
     await instance('a', [jobWith(OnOneInstance())]);
     expect(warnings).toEqual([expect.stringContaining('no tick to claim')]);

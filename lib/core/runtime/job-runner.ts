@@ -37,9 +37,14 @@ export class JobRunner {
     if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
     if (backend.store.guarantees.expiry === 'session' && !this.#warned.has(backend)) {
       this.#warned.add(backend);
+      // Such a module would refuse those stores, and a job has no option that overrides it.
+      const firstStep =
+        runtime.defaults.guarantee === 'correctness'
+          ? "move guarantee: 'correctness' from the module to the locks that need it, and "
+          : '';
       const warning =
         "the claim of a job's tick ends with the session that made it. If an instance stops or disconnects just after a " +
-        'tick, one whose clock is behind can run that tick again. To rule this out, give jobs a Redis store or an SQL store.';
+        `tick, one whose clock is behind can run that tick again. To rule this out, ${firstStep}give jobs a Redis store or an SQL store.`;
       runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
     }
     return backend;

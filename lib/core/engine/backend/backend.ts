@@ -51,7 +51,7 @@ export class Backend extends NamedStore<LockStore> {
 
 const OR_FENCING =
   "; or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and set " +
-  "guarantee: 'efficiency' here";
+  "guarantee: 'efficiency' here or, for a job or @LeaderElection(), in the module";
 
 /**
  * Checks that a store supports the requested mode and guarantee.
