@@ -115,7 +115,8 @@ export function refuseUnscopedHeader(
   throw optionError(
     info.callSite,
     'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
-      `Use header(${name}, { scope: (request) => request.user.id }), or add a scope such as <ctx.user.id> to the template. ` +
+      'Add a scope that a guard has verified, such as <ctx.user.id>, to the key. ' +
+      `Use header(${name}, { scope: (request) => request.user.id }) instead only if the header has a new value for each operation. ` +
       'For a webhook, which is redelivered with the same ID after a 4xx response, verify the signature in a guard, and use ' +
       `@Idempotent(header(${name}, { scope: 'global', required: true }), ` +
       '{ fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 })',

@@ -21,6 +21,12 @@ describe('an @Idempotent template that reads a header', () => {
     expect(define(template)).toThrow(/Payments.pay: .*Use header\('x-key', \{ scope/);
   });
 
+  it('is refused with the advice on a scope first, because the header may not identify an operation', () => {
+    expect(define('refund:<ctx.headers.x-tenant-id>:<ctx.params.id>')).toThrow(
+      /response of another\. Add a scope .*<ctx\.user\.id>.* Use header\('x-tenant-id'.* only if/,
+    );
+  });
+
   it('is refused with an error that shows the webhook form of the guide', () => {
     const guide = readFileSync('docs/guides/idempotency.md', 'utf8');
     const [, fingerprint, storeIf] = /(fingerprint: .*?), \/\/.*\s+(storeIf: .* < 400)/.exec(guide)!;
