@@ -60,6 +60,10 @@ const OVERRIDES = {
   useBigInt64: false,
 };
 
+const URL_ADVICE =
+  "its message is not shown, because it can quote a password. Check the names and the values of the URL's parameters. " +
+  "In a password or a value, write %40 for '@', %3A for ':' and %26 for '&'";
+
 /** An open client, and the store's collection. */
 export interface Connection<T extends Document> {
   readonly client: MongoClient;
@@ -154,24 +158,28 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
   const { callSite, url, options, commandTimeout, connectTimeout } = settings;
   const mongodb = await loadDriver(callSite);
   const isSet = (name: string): boolean => options[name] !== undefined || new RegExp(`[?&]${name}=`, 'i').test(url);
-  try {
-    // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
-    return new mongodb.MongoClient(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''), {
-      ...options,
-      ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !isSet(name))),
-      ...OVERRIDES,
-      serverSelectionTimeoutMS: connectTimeout,
-      waitQueueTimeoutMS: connectTimeout,
-      connectTimeoutMS: connectTimeout,
-      socketTimeoutMS: commandTimeout,
-    });
-  } catch (error) {
-    // The driver's error is not attached as the cause, because it can quote the connection string.
-    throw optionError(
-      callSite,
-      `the driver refuses url or options: ${detailOf(error).replace(/mongodb\S*:\/\/\S*/g, '…')}`,
-    );
-  }
+  const clientOptions = {
+    ...options,
+    ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !isSet(name))),
+    ...OVERRIDES,
+    serverSelectionTimeoutMS: connectTimeout,
+    waitQueueTimeoutMS: connectTimeout,
+    connectTimeoutMS: connectTimeout,
+    socketTimeoutMS: commandTimeout,
+  };
+  const clientOrRefusal = (connectionString: string): MongoClient | string => {
+    try {
+      return new mongodb.MongoClient(connectionString, clientOptions);
+    } catch (error) {
+      return detailOf(error);
+    }
+  };
+  // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
+  const client = clientOrRefusal(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''));
+  if (typeof client !== 'string') return client;
+  // The driver can quote any part of the URL, so its message is shown only if another URL gives the same one.
+  const reason = client === clientOrRefusal('mongodb://localhost') ? client : URL_ADVICE;
+  throw optionError(callSite, `the driver refuses url or options: ${reason}`);
 }
 
 async function requireCollection(database: Db, { callSite, address, collection }: MongodbSettings): Promise<void> {

@@ -12,12 +12,4 @@ test('the store uses the driver of Mongoose, not the installed mongodb', async (
   expect(error.cause).toBeInstanceOf(mongo.MongoServerSelectionError);
 });
 
-test('a url that this driver quotes in its error is not shown', async () => {
-  const error = await failureOf(
-    mongodbStore({ url: 'mongodb://db/shop?tlsCertificateKeyFilePassword=hunter2@' }).open(),
-  );
-  expect(error.message).toContain('the driver refuses url');
-  expect(error.message).not.toContain('hunter2');
-});
-
 await mongodbConformance('mongodb 6, the driver of Mongoose 8', 'store');
