@@ -60,6 +60,18 @@ describe('mysqlStore()', () => {
   });
 
   it.each([
+    ['ssl=true', /SSL profile must be an object.*\?ssl=\{"rejectUnauthorized":true\}/],
+    ['ssl=hunter2', /Unknown SSL profile '…'.*\?ssl=\{/],
+    ['charset=hunter2', /Unknown charset '…'\.$/],
+  ])('names the mistake if mysql2 refuses ?%s', async (parameter, message) => {
+    const store = mysqlStore({ connection: `mysql://app:hunter2@db/shop?${parameter}` });
+    ends.push(() => store.close());
+    const error = await failureOf(store.open());
+    expect(error.message).toMatch(message);
+    expect(inspect(error, { depth: 20 })).not.toContain('hunter2');
+  });
+
+  it.each([
     { connection },
     { connection: new URL(connection) },
     { connection: 'mariadb://localhost/app' },

@@ -76,6 +76,8 @@ export function callbackPool(pool: MysqlPool): CallbackPool {
   return (poolProblem(below) === undefined ? below : pool) as CallbackPool;
 }
 
+const SSL_ADVICE = 'For TLS, set ssl to an object. In a URL, write it as JSON: ?ssl={"rejectUnauthorized":true}.';
+
 /** Creates a mysql2 pool, which connects on first use. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CallbackPool> {
   const advice = 'the store connects with mysql2. Install mysql2, or pass a pool of it.';
@@ -83,7 +85,9 @@ export async function ownPool(config: object, library: OptionalPackage = install
   try {
     return createPool(config);
   } catch (error) {
-    // Only the error's name is shown, because its message may contain the password.
-    throw new LockOptionsError(`mysqlStore: mysql2 refuses the connection: ${(error as Error).name}.`);
+    // mysql2 quotes the value that it refuses, which may be a secret.
+    const reason = (error as Error).message.replace(/'.*'/s, "'…'");
+    const fix = reason.includes('SSL') ? ` ${SSL_ADVICE}` : '';
+    throw new LockOptionsError(`mysqlStore: mysql2 refuses the connection: ${reason}.${fix}`);
   }
 }
