@@ -72,6 +72,18 @@ describe.each([
     expect(await barriersOf(phone)).toEqual([]);
   });
 
+  it('gives the waiting processes and the waiting calls of this instance their units', async () => {
+    await start(true);
+    await inspected.instance('shop-2').acquire('account:7');
+    for (const each of [inspected.instance('shop-3'), locks, locks, locks])
+      void each.acquire('account:7', { wait: Infinity }).catch(() => undefined);
+    for (const options of [undefined, PHONE]) {
+      const page = await browser.open(inspected.url, options);
+      expect(await rowOf(page, 'account:7').innerText()).toMatch(/2 processes,\s3 calls here/);
+      expect(await barriersOf(page)).toEqual([]);
+    }
+  });
+
   it('releases a lock by the keyboard alone, once its key is typed', async () => {
     await start();
     const lock = await locks.acquire('order:jane.doe');

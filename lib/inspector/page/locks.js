@@ -57,8 +57,9 @@ function holdersOf({ holders }) {
 
 /** The store counts one waiter per process, however many of its callers are waiting. */
 function waitingFor({ waiters, localWaiters }) {
-  if (waiters === null) return localWaiters > 0 ? `${number(localWaiters)} here` : '–';
-  return localWaiters > waiters ? `${number(waiters)}, ${number(localWaiters)} here` : number(waiters);
+  const here = `${count(localWaiters, 'call')} here`;
+  if (waiters === null) return localWaiters > 0 ? here : '–';
+  return localWaiters > waiters ? `${count(waiters, 'process', 'processes')}, ${here}` : number(waiters);
 }
 
 function modeOf({ mode, limit, holders }) {
