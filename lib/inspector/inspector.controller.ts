@@ -66,10 +66,14 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
     }
 
+    /** See {@link routeFiles}. */
     @Get(':file')
-    file(@Param('file') name: string, @Res() response: unknown): void {
+    file(@Param() params: Record<string, string>, @Req() request: HttpRequest, @Res() response: unknown): void {
+      const name = params['file'] ?? params['*'] ?? '';
       const type = name.slice(name.lastIndexOf('.') + 1) as keyof typeof TYPES;
-      if (Object.hasOwn(PAGE_FILES, name)) this.send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
+      if (name === '') this.page(request, response);
+      else if (Object.hasOwn(PAGE_FILES, name))
+        this.send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
       else this.send(response, 404, 'json', { message: 'Not Found' });
     }
 
@@ -109,6 +113,15 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     }
   }
   return LockInspectorController;
+}
+
+/**
+ * Sets the route of the page's files for an HTTP adapter. On Fastify, only a wildcard also matches the page's path with a
+ * trailing slash. The other adapters ignore that slash, and have another syntax for wildcards.
+ */
+export function routeFiles({ prototype }: Type, adapterType: string): void {
+  const descriptor = Reflect.getOwnPropertyDescriptor(prototype as object, 'file') as PropertyDescriptor;
+  Get(adapterType === 'fastify' ? '*' : ':file')(prototype as object, 'file', descriptor);
 }
 
 /**

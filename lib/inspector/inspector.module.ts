@@ -1,5 +1,5 @@
-import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule } from '@nestjs/common';
-import { DiscoveryModule } from '@nestjs/core';
+import { ConfigurableModuleBuilder, Inject, Logger, Module, type DynamicModule, type Type } from '@nestjs/common';
+import { DiscoveryModule, HttpAdapterHost } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../nest/discovery/jobs.module.js';
 import { requireOptionsSource } from '../nest/module-providers.js';
@@ -14,7 +14,7 @@ import {
   type LockInspectorModuleAsyncOptions,
   type LockInspectorOptions,
 } from './inspector-options.js';
-import { inspectorController } from './inspector.controller.js';
+import { inspectorController, routeFiles } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
 import { RecentEvents } from './recent-events.js';
@@ -22,6 +22,7 @@ import { RecentEvents } from './recent-events.js';
 const logger = new Logger('LockInspector');
 
 const OPTIONS = Symbol('nestjs-distributed-lock:inspector-options');
+const CONTROLLER = Symbol('nestjs-distributed-lock:inspector-controller');
 
 const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
   moduleName: 'LockInspector',
@@ -43,12 +44,13 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
           return readInspectorOptions(options);
         },
       };
+      const controller = inspectorController(at, guards);
       return {
         ...module,
         // Nest puts the imports of forRootAsync() in the module. Only its older versions repeat them in the extras.
         imports: [DiscoveryModule, LockJobsModule, ...(module.imports ?? imports)],
-        controllers: [inspectorController(at, guards)],
-        providers: [...(module.providers ?? []), settings],
+        controllers: [controller],
+        providers: [...(module.providers ?? []), settings, { provide: CONTROLLER, useValue: controller }],
       };
     },
   )
@@ -62,6 +64,18 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
  */
 @Module({ providers: [InspectorService, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends definition.ConfigurableModuleClass {
+  @Inject(HttpAdapterHost) private readonly host!: HttpAdapterHost;
+  @Inject(CONTROLLER) private readonly controller!: Type;
+
+  /**
+   * Nest calls this when the HTTP adapter is known, and before it registers the routes.
+   *
+   * @internal
+   */
+  configure(): void {
+    routeFiles(this.controller, this.host.httpAdapter.getType());
+  }
+
   /**
    * Configures the page.
    *

@@ -157,6 +157,14 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect((await page('/api/admin/locks/constructor')).status).toBe(404);
   });
 
+  it('serves the page with a trailing slash, behind its guard', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    const response = await page('/admin/locks/?x=1');
+    expect(response.status).toBe(200);
+    expect(await response.text()).toContain('src="inspector.js"');
+    expect((await fetch(`${origin}/admin/locks/`)).status).toBe(403);
+  });
+
   it('admits only requests that the guard allows', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     for (const path of ['', '/inspector.js']) expect((await fetch(`${origin}/admin/locks${path}`)).status).toBe(403);
