@@ -27,6 +27,15 @@ export interface TransactionHold {
 }
 
 /**
+ * Acquires the lock on `key` within the caller's open transaction, together with a fencing token. The result can be
+ * passed to `fencingHeaders()`, `fencedRow()` or `fencedKey()`. The other overload describes the lock and its errors.
+ */
+export function lockInTransaction(
+  tx: SqlClient,
+  key: string,
+  options: TransactionLockOptions & { readonly fencing: true },
+): Promise<TransactionHold & { readonly fencingToken: bigint }>;
+/**
  * Acquires the lock on `key` within the caller's open transaction. The server releases it at commit or rollback, so the
  * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
  * within one transaction.
@@ -51,6 +60,11 @@ export interface TransactionHold {
  *   unusable
  * @throws LockKeyError when the key is not a well-formed string of 1 to 2,048 characters
  */
+export function lockInTransaction(
+  tx: SqlClient,
+  key: string,
+  options?: TransactionLockOptions,
+): Promise<TransactionHold>;
 export async function lockInTransaction(
   tx: SqlClient,
   key: string,

@@ -17,6 +17,7 @@ import {
   groupProblem,
   isIoredisCluster,
   isNodeRedisCluster,
+  type NodeRedisGroup,
   type RedisClient,
   type RedisGroup,
 } from '../client/redis-client.js';
@@ -31,8 +32,11 @@ export interface RedisStoreOptions {
    * The client is the source of the settings. The store opens its own connections with `duplicate()`, and does not
    * open if they reach another database than the client. It never connects, changes or closes the client, and the
    * application may close it at any time.
+   *
+   * The type also admits the cluster and Sentinel clients of node-redis 5, because Keyv declares its client as a union
+   * with them. They are refused at start-up.
    */
-  readonly client?: RedisClient | RedisGroup | undefined;
+  readonly client?: RedisClient | RedisGroup | Omit<NodeRedisGroup, 'duplicate' | 'isReady'> | undefined;
   /**
    * A `redis://` or `rediss://` URL, whose query may have `db` and `family`. The store creates its own ioredis or
    * node-redis client, and closes it at shutdown.
