@@ -116,8 +116,8 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 }
 
 /**
- * Sets the route of the page's files for an HTTP adapter. On Fastify, only a wildcard also matches the page's path with a
- * trailing slash. The other adapters ignore that slash, and have another syntax for wildcards.
+ * Sets the route of the page's files for an HTTP adapter. On Fastify, only a wildcard also matches the page's path with
+ * a trailing slash. The other adapters ignore that slash, and have another syntax for wildcards.
  */
 export function routeFiles({ prototype }: Type, adapterType: string): void {
   const descriptor = Reflect.getOwnPropertyDescriptor(prototype as object, 'file') as PropertyDescriptor;

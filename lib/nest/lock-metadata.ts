@@ -116,7 +116,7 @@ export function isLockOfSuper(handler: object, lockId: symbol): boolean {
   return !locksOf(handler).some(isThatLock) && handlerLocksOf(handler).some(isThatLock);
 }
 
-/** Returns the call sites of a method's `@DistributedLock()` and `@Idempotent()`, ignoring the methods that it overrides. */
+/** Returns the call sites of a method's `@DistributedLock()` and `@Idempotent()`, ignoring its base classes. */
 export function declaredCallSites(prototype: object, name: string): string[] {
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, prototype, name) as symbol | undefined;
   return [...declaredLocks(prototype, name).map(({ callSite }) => callSite), lease?.description ?? []].flat();

@@ -64,7 +64,7 @@ export function refuseUnawaitedMethods(classes: readonly DecoratedClass[]): void
   }
 }
 
-/** Returns the call site of a method's decorator. That of `super` does not count, since an override can catch its error. */
+/** Returns the call site of a method's decorator. That of `super` is ignored: an override can catch its error. */
 function callSiteOf({ type }: DecoratedClass, name: string): string | undefined {
   const prototype = declaringPrototype(type.prototype, name);
   if (prototype === null) return undefined;

@@ -81,7 +81,10 @@ it('nest.md: a feed keeps no key for a client that has left, before or after its
     .setLogger(silent)
     .compile();
   const app = module.createNestApplication();
-  app.use((incoming: object, _: unknown, next: () => void) => (Object.assign(incoming, { user: { id: 1 } }), next()));
+  app.use((incoming: object, _: unknown, next: () => void) => {
+    Object.assign(incoming, { user: { id: 1 } });
+    next();
+  });
   cleanUps.push(() => app.close());
   const feed = interval(5).pipe(map((data) => ({ data })));
   Object.assign(app.get(Feed), { locks: app.get(library.LockService), feed });
