@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
 import { Controller, Get, Inject, Param, Post, Req, Res, UseGuards, VERSION_NEUTRAL, type Type } from '@nestjs/common';
-import { HttpAdapterHost } from '@nestjs/core';
+import { HttpAdapterHost, type AbstractHttpAdapter } from '@nestjs/core';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
 import type { InspectorGuard } from './inspector-options.js';
@@ -57,6 +57,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       @Inject(InspectorService) private readonly inspector: InspectorService,
     ) {}
 
+    /** {@link routePage} sets its paths. */
     @Get()
     page(@Req() { url, originalUrl = url }: HttpRequest, @Res() response: unknown): void {
       // Links are relative, because a proxy may strip the start of the path. They use the configured path, never the
@@ -66,14 +67,10 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
     }
 
-    /** See {@link routeFiles}. */
     @Get(':file')
-    file(@Param() params: Record<string, string>, @Req() request: HttpRequest, @Res() response: unknown): void {
-      const name = params['file'] ?? params['*'] ?? '';
+    file(@Param('file') name: string, @Res() response: unknown): void {
       const type = name.slice(name.lastIndexOf('.') + 1) as keyof typeof TYPES;
-      if (name === '') this.page(request, response);
-      else if (Object.hasOwn(PAGE_FILES, name))
-        this.send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
+      if (Object.hasOwn(PAGE_FILES, name)) this.send(response, 200, type, PAGE_FILES[name as keyof typeof PAGE_FILES]);
       else this.send(response, 404, 'json', { message: 'Not Found' });
     }
 
@@ -115,13 +112,23 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
   return LockInspectorController;
 }
 
+/** The router options of Fastify, which its version 5 has moved to `routerOptions`. */
+interface FastifyConfig {
+  readonly ignoreTrailingSlash?: boolean;
+  readonly routerOptions?: FastifyConfig;
+}
+
 /**
- * Sets the route of the page's files for an HTTP adapter. On Fastify, only a wildcard also matches the page's path with
- * a trailing slash. The other adapters ignore that slash, and have another syntax for wildcards.
+ * Gives the page a second route, with a trailing slash, if the router distinguishes the two. Fastify does by default,
+ * and otherwise refuses that route as a duplicate.
  */
-export function routeFiles({ prototype }: Type, adapterType: string): void {
-  const descriptor = Reflect.getOwnPropertyDescriptor(prototype as object, 'file') as PropertyDescriptor;
-  Get(adapterType === 'fastify' ? '*' : ':file')(prototype as object, 'file', descriptor);
+export function routePage({ prototype }: Type, adapter: AbstractHttpAdapter): void {
+  const config =
+    adapter.getType() === 'fastify' ? adapter.getInstance<{ initialConfig: FastifyConfig }>().initialConfig : undefined;
+  const isStrict = config !== undefined && !config.ignoreTrailingSlash && !config.routerOptions?.ignoreTrailingSlash;
+  const descriptor = Reflect.getOwnPropertyDescriptor(prototype as object, 'page') as PropertyDescriptor;
+  // Nest removes one trailing slash from a path.
+  Get(isStrict ? ['/', '//'] : '/')(prototype as object, 'page', descriptor);
 }
 
 /**

@@ -14,7 +14,7 @@ import {
   type LockInspectorModuleAsyncOptions,
   type LockInspectorOptions,
 } from './inspector-options.js';
-import { inspectorController, routeFiles } from './inspector.controller.js';
+import { inspectorController, routePage } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
 import { RecentEvents } from './recent-events.js';
@@ -73,7 +73,7 @@ export class LockInspectorModule extends definition.ConfigurableModuleClass {
    * @internal
    */
   configure(): void {
-    routeFiles(this.controller, this.host.httpAdapter.getType());
+    routePage(this.controller, this.host.httpAdapter);
   }
 
   /**

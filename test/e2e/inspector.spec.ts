@@ -1,5 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
+  Controller,
+  Get,
   Injectable,
   Module,
   type CallHandler,
@@ -9,6 +11,7 @@ import {
   type INestApplication,
   type NestInterceptor,
 } from '@nestjs/common';
+import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
@@ -502,3 +505,27 @@ describe('LockInspectorModule', () => {
     await refused({ showKey: true }).toThrow(/no option "showKey".*Did you mean "showKeys"/);
   });
 });
+
+it.each([false, true])(
+  "on Fastify with ignoreTrailingSlash: %s, the inspector leaves the application's routes below its path alone",
+  async (ignoreTrailingSlash) => {
+    @Controller()
+    class Orders {
+      @Get(':tenant/orders/:id')
+      order(): string {
+        return 'order';
+      }
+    }
+    const imports = [LockModule.forRoot({ store: memoryStore() }), LockInspectorModule.forRoot({})];
+    const module = await Test.createTestingModule({ imports, controllers: [Orders] }).compile();
+    const app = module.createNestApplication<NestFastifyApplication>(
+      new FastifyAdapter({ routerOptions: { ignoreTrailingSlash } }),
+      { logger: false, routeConflictPolicy: { duplicate: 'error', shadow: 'error' } },
+    );
+    await app.init();
+    const bodies = [];
+    for (const url of ['/locks/', '/locks/orders/7']) bodies.push((await app.inject({ url })).body);
+    await app.close();
+    expect(bodies).toEqual([expect.stringContaining('src="inspector.js"'), 'order']);
+  },
+);
