@@ -14,7 +14,9 @@ export async function startRuntime(
   const engine = new LockEngine({ stores, label: instance, handOff, clock });
   if (logger) logLockEvents(engine.events, logger);
   if (logger && !defaults.enabled)
-    logger.warn('Locking is disabled (enabled: false): calls can overlap, and every instance runs each job and leads.');
+    logger.warn(
+      'Locking is disabled (enabled: false): calls can overlap, and every instance runs every job and becomes a leader.',
+    );
   publishLockEvents(engine.events);
   try {
     await telemetry?.attach(engine);

@@ -2,8 +2,8 @@
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
-import { abandonForLostBody } from '../nest/interceptors/handler-errors.js';
-import { hasSentError, watchBody } from '../nest/interceptors/transports.js';
+import { abandonForDiscardedBody } from '../nest/interceptors/handler-errors.js';
+import { hasSentError, watchRequestBody } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
@@ -106,7 +106,7 @@ async function replayOrExecute(
   request: CurrentRequest,
   response: HttpResponse,
 ): Promise<Attempt> {
-  const isBodyLost = watchBody(request.context);
+  const isRequestBodyDiscarded = watchRequestBody(request.context);
   const found = await runtime.acquire(call);
   if (found.kind === 'response') {
     replaceResponse(response, found);
@@ -119,9 +119,9 @@ async function replayOrExecute(
     await found.release();
     throw new RequestAbandoned();
   }
-  if (isBodyLost()) {
+  if (isRequestBodyDiscarded()) {
     await found.release();
-    throw abandonForLostBody(runtime, request.context);
+    throw abandonForDiscardedBody(runtime, request.context);
   }
   return executeAndRecord(runtime, call, found, request, response);
 }

@@ -37,7 +37,7 @@ export class JobRunner {
     if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
     if (backend.store.guarantees.expiry === 'session' && !this.#warned.has(backend)) {
       this.#warned.add(backend);
-      // Such a module would refuse those stores, and a job has no option that overrides it.
+      // With 'correctness', the module refuses Redis and SQL stores, and a job cannot override the guarantee.
       const firstStep =
         runtime.defaults.guarantee === 'correctness'
           ? "move guarantee: 'correctness' from the module to the locks that need it, and "

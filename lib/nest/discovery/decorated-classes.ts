@@ -40,7 +40,7 @@ export interface DecoratedClass {
  */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
   const provided = [...discovery.getProviders(), ...discovery.getControllers()];
-  // Each module is one of its own providers.
+  // DiscoveryService does not list modules, but each is the host of at least one provider: its own class.
   const modules = [...new Set(provided.flatMap(({ host }) => host ?? []))];
   const enhancers = modules.flatMap(({ injectables }) => [...injectables.values()]);
   const middleware = new Set(

@@ -48,8 +48,8 @@ const RULES: readonly Rule[] = [
 ];
 
 /**
- * Refuses the decorators that wait for a key on such methods. Catching their errors instead would skip the method in
- * silence, and it may be a check.
+ * Refuses `@DistributedLock()`, `@Idempotent()` and `@WithoutOverlapping()` on the methods in {@link RULES}. Catching
+ * the lock's error instead would silently skip a method that may authenticate the client.
  *
  * @throws LockOptionsError with the form that works
  */

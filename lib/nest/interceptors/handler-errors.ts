@@ -90,7 +90,7 @@ export function logUndelivered(source: object, name: string, error: unknown): vo
  * Logs that a route is not started because its body has been discarded, and returns the error that ends the request.
  * A handler that waited for the body would never end, and would keep its key.
  */
-export function abandonForLostBody(source: object, context: ExecutionContext): RequestAbandoned {
+export function abandonForDiscardedBody(source: object, context: ExecutionContext): RequestAbandoned {
   const reason = 'it was not started, because the body of its request was discarded unread';
   logUndelivered(source, nameOf(context), new Error(reason));
   return new RequestAbandoned(reason);

@@ -82,7 +82,7 @@ export function hasClientGivenUp(context: ExecutionContext): boolean {
  * Returns a function that tells whether Node has discarded the body of an HTTP request unread, as it does when the
  * client disconnects or a response is sent. Call it before a wait.
  */
-export function watchBody(context: ExecutionContext): () => boolean {
+export function watchRequestBody(context: ExecutionContext): () => boolean {
   const response = httpResponseOf(context);
   if (response === undefined) return () => false;
   const request = response.req;

@@ -41,13 +41,13 @@ const type = 'multipart/form-data; boundary=x';
 const body = '--x\r\nContent-Disposition: form-data; name="f"; filename="f"\r\n\r\ncontent\r\n--x--\r\n';
 const UPLOAD: Content = { type, body, hasLength: true };
 
-const LOST: [string, Content][] = [
+const DISCARDED: [string, Content][] = [
   ['a whole upload', UPLOAD],
   ['a whole upload without a length', { type, body }],
   ['a part of an upload', { type, body: body.slice(0, 20), isPartial: true }],
   ['the headers of an upload', { type, body: '', isPartial: true }],
 ];
-const NOT_LOST: [string, Content][] = [
+const NOT_DISCARDED: [string, Content][] = [
   ['no body', {}],
   ['an empty body', { type, body: '', hasLength: true }],
   ['an empty body without a length', { type, body: '' }],
@@ -186,7 +186,7 @@ describe.each(platforms)('on %s', (name, { adapter }) => {
   const UPLOADED = [201, expect.stringContaining('content')];
 
   describe.each(['locked', 'idempotent', 'both'])('the route "%s"', (route) => {
-    it.each(LOST)('does not start for a client that has left after %s, and frees its key', async (_, content) => {
+    it.each(DISCARDED)('does not start for a client that has left after %s, and frees its key', async (_, content) => {
       const id = `read-${(requests += 1)}`;
       const { leave, free } = await queue(route, id, content);
       await leave();
@@ -199,7 +199,7 @@ describe.each(platforms)('on %s', (name, { adapter }) => {
       );
     });
 
-    it.each(NOT_LOST)('still runs for a client that has left after %s', async (_, content) => {
+    it.each(NOT_DISCARDED)('still runs for a client that has left after %s', async (_, content) => {
       const { leave, free } = await queue(route, `${(requests += 1)}`, content);
       await leave();
       await free();
@@ -214,8 +214,8 @@ describe.each(platforms)('on %s', (name, { adapter }) => {
   });
 
   it.each([
-    ...LOST.slice(0, 2).map(([what, content]) => ['does not start', what, content, 0] as const),
-    ...NOT_LOST.map(([what, content]) => ['still runs', what, content, 1] as const),
+    ...DISCARDED.slice(0, 2).map(([what, content]) => ['does not start', what, content, 0] as const),
+    ...NOT_DISCARDED.map(([what, content]) => ['still runs', what, content, 1] as const),
   ])('a locked route %s if a timeout has responded to %s', async (_verb, _what, content, runs) => {
     const id = `${(requests += 1)}`;
     const { answer, free } = await queue('locked', id, content);
