@@ -11,7 +11,13 @@ import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../cor
 import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
-import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
+import {
+  decoratedMethod,
+  isObservableInstance,
+  refuseBareUse,
+  replaceMethod,
+  type Method,
+} from '../nest/method-decorator.js';
 import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
@@ -195,7 +201,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     const body = async (): Promise<unknown> => {
       const result: unknown = await method.apply(this, args);
       // An Observable has its effect on subscription, which must happen under the lease.
-      return isObservable(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
+      return isObservableInstance(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
     const watchedBody = (ttl: number): Promise<unknown> =>
       current

@@ -1,7 +1,7 @@
 // What the method decorators for locks, jobs and idempotency have in common.
 import 'reflect-metadata';
 import { types } from 'node:util';
-import { isObservable } from 'rxjs';
+import { isObservable, type Observable } from 'rxjs';
 import { LockOptionsError } from '../core/errors/index.js';
 import { keepParameters } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
@@ -90,11 +90,19 @@ export function returnShape(target: object, name: string | symbol, method: Metho
 }
 
 /**
+ * Whether a result is an instance of an Observable class, from any copy of RxJS. `isObservable(result)` alone would
+ * also accept a deep mock, which has every method that it is asked for.
+ */
+export function isObservableInstance(result: unknown): result is Observable<unknown> {
+  return isObservable(Object.getPrototypeOf(Object(result)));
+}
+
+/**
  * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a
  * value, even if it has a `subscribe()` method or can be iterated, like a `Readable`.
  */
 export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
-  if (isObservable(result)) return 'observable';
+  if (isObservableInstance(result)) return 'observable';
   return types.isGeneratorObject(result) && Symbol.asyncIterator in result ? 'asyncIterable' : undefined;
 }
 

@@ -1,7 +1,8 @@
-import { defer, firstValueFrom, isObservable, Observable, takeWhile, tap } from 'rxjs';
+import { defer, firstValueFrom, Observable, takeWhile, tap } from 'rxjs';
 import type { LockBody } from '../../core/engine/holding/lock.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import type { CurrentRequest } from '../interceptors/current-request.js';
+import { isObservableInstance } from '../method-decorator.js';
 
 /**
  * The Observable to which an async `super` resolves, in a handler that overrides a locked method.
@@ -34,7 +35,7 @@ export class SuperStream {
 
   /** Makes a stream remain subscribed until its step in flight has ended. Returns any other result as it is. */
   track(result: unknown): unknown {
-    if (!isObservable(result)) return result;
+    if (!isObservableInstance(result)) return result;
     const tracked = new Observable((subscriber) => {
       this.#work.add();
       const steps = result.pipe(

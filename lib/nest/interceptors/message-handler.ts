@@ -1,7 +1,7 @@
 import 'reflect-metadata';
-import { isObservable, Observable } from 'rxjs';
+import { Observable } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
-import { keepIdentity, type Method } from '../method-decorator.js';
+import { isObservableInstance, keepIdentity, type Method } from '../method-decorator.js';
 import { isEndless, lockIdsOf } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
 import { logUndelivered, messageExceptionFor, type MessageHandler } from './handler-errors.js';
@@ -35,7 +35,7 @@ async function handle(handler: MessageHandler, call: () => unknown): Promise<unk
   const scope = LockScope.around(handler.method);
   try {
     const result = await new Promise((resolve) => scope.open(() => resolve(call())));
-    if (isObservable(result) && scope.hasLocks) return holdDuring(result, scope, handler);
+    if (isObservableInstance(result) && scope.hasLocks) return holdDuring(result, scope, handler);
     await scope.close(true);
     return result;
   } catch (error) {
