@@ -1,4 +1,5 @@
 import type { Clock, Timer } from '../core/contract/index.js';
+import { atEndOfTurn } from '../utils/end-of-turn.js';
 
 /** A clock that advances only when the test calls `advance()`. */
 export interface ManualClock extends Clock {
@@ -15,9 +16,6 @@ interface Alarm {
   readonly at: number;
   readonly callback: () => void;
 }
-
-// Read before a test runner installs its fake timers.
-const nextTurn = globalThis.setImmediate;
 
 /**
  * Creates a clock for unit tests, so that the test decides when leases expire, waits time out and renewals run.
@@ -65,5 +63,5 @@ export function manualClock(): ManualClock {
 }
 
 function settle(): Promise<void> {
-  return new Promise((resolve) => void nextTurn(resolve));
+  return new Promise((resolve) => atEndOfTurn(resolve));
 }

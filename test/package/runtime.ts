@@ -11,6 +11,7 @@ import {
   run,
   SUBPATHS,
   useSandbox,
+  VITEST,
   type NestMajor,
   type Sandbox,
 } from './project.js';
@@ -32,7 +33,8 @@ export function useProjects(majors: readonly NestMajor[], nodeMajors: readonly n
   const sandbox = useSandbox();
   beforeAll(async () => {
     // Installed above the projects, so that all of them find the runners.
-    await sandbox.install('.', [pinned('jest'), 'vitest@3.2.7', ...nodeMajors.map(nodePackage)]);
+    const runners = [pinned('jest'), pinned('@golevelup/ts-jest'), VITEST, '@golevelup/ts-vitest@4.0.0'];
+    await sandbox.install('.', [...runners, ...nodeMajors.map(nodePackage)]);
     for (const nest of majors) {
       const packages = nestPackages(nest, 'platform-express', 'testing', 'schedule');
       await sandbox.createProject(nest, packages, { resolvePeers: true });
@@ -75,7 +77,7 @@ export const features: Group = (runNode, { nest, node }) => {
     ['an application that has failed to start affects no other', ['failed-start.mjs']],
     ['a lock on a filter or a middleware is refused', ['unawaited-methods.mjs']],
     ['the inspector serves its page', ['inspector.mjs']],
-    ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run']],
+    ['Vitest runs a spec', ['../node_modules/vitest/vitest.mjs', 'run', 'vitest.spec']],
     ['Jest runs an ESM spec', [VM_MODULES, ...JEST, 'jest.spec.mjs']],
   ])('%s', async (_title, args) => {
     await runNode(...args);

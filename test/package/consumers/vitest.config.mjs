@@ -1,1 +1,1 @@
-export default { test: { include: ['vitest.spec.mjs'] } };
+export default { test: { include: ['vitest*.spec.mjs'] } };

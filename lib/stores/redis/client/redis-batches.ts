@@ -1,3 +1,4 @@
+import { atEndOfTurn } from '../../../utils/end-of-turn.js';
 import { script, type RedisScript } from './redis-script.js';
 
 /**
@@ -10,9 +11,6 @@ const MAX_BATCH_SIZE = 32;
  * arrived, so many large records in one would time out on a slow link.
  */
 const MAX_BATCH_LENGTH = 100_000;
-
-/** Captured at load time, so that fake timers in a user's tests do not hold back batched calls. */
-const atEndOfTurn = setImmediate;
 
 /** A script that runs calls of several other scripts. */
 export interface BatchScript extends RedisScript {

@@ -1,3 +1,4 @@
+import { atEndOfTurn } from '../../../utils/end-of-turn.js';
 import { droppedError } from '../pool/connection-slots.js';
 import type { RunSql } from '../statement.js';
 import type { BlockedKeys } from './blocked-keys.js';
@@ -8,9 +9,6 @@ const MAX_BATCH_SIZE = 128;
  * timeout.
  */
 const SPLIT_PARTS = 12;
-
-/** Node's own, also under a test's fake timers, which would hold back every call after the first. */
-const atEndOfTurn = setImmediate;
 
 /** An operation on one row, which some servers can also do for many rows in one statement. */
 interface BatchOperation<Call, Result> {

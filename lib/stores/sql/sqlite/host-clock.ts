@@ -1,9 +1,6 @@
 import { readFileSync } from 'node:fs';
 import type { SqliteDatabase } from './sqlite-driver.js';
 
-// Captured at load time, before a test can install fake timers.
-const monotonic = process.hrtime.bigint.bind(process.hrtime);
-
 const WALL = `CAST(ROUND(unixepoch('subsec') * 1000) AS INTEGER)`;
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
@@ -41,6 +38,15 @@ export function hostClock(database: SqliteDatabase, clock: string, volatile: rea
   }
   const start = Number(started());
   return () => start + uptime();
+}
+
+// Kept, because other processes share the clock, and do not follow a test's fake timers.
+let { hrtime } = process;
+
+function monotonic(): bigint {
+  // A runner can install its fakes before this module is loaded. Jest and Vitest mark them with `clock`.
+  if ('clock' in hrtime) ({ hrtime } = process);
+  return hrtime.bigint();
 }
 
 function bootId(): string | undefined {
