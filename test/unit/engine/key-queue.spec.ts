@@ -195,6 +195,27 @@ describe('a lease that is retained for minHold', () => {
     await fleet.clock.advance(ROUND_TRIP);
     expect(next.value?.held).toBe(true);
   });
+
+  it.each([
+    [{ maxWaiters: 0 }, 1],
+    [{ permits: 2 }, 2],
+    [{ permits: 2, maxWaiters: 0 }, 2],
+  ])('takes no room once it is lost, with %j', async (options, room) => {
+    const holders = times(room, () => call({ ...options, minHold: 4_000 }));
+    await fleet.clock.advance(ROUND_TRIP);
+    await fleet.store.forceRelease('key');
+    await Promise.all(holders.map(({ value }) => value!.release()));
+    await fleet.clock.advance(ROUND_TRIP);
+    const next = times(room, () => call(options));
+    await fleet.clock.advance(ROUND_TRIP);
+    expect(served(next)).toBe(room);
+
+    // The end of minHold frees no more room.
+    await fleet.clock.advance(4_000);
+    acquire.mockClear();
+    call(options);
+    expect(acquire).not.toHaveBeenCalled();
+  });
 });
 
 describe('a single attempt', () => {

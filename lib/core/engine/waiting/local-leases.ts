@@ -4,7 +4,7 @@ import type { Lease } from '../holding/lease.js';
 interface RetentionListener {
   /** Called when `minHold` ends, unless the lease has been removed. */
   readonly onDue: () => void;
-  /** Called when the lease is lost before that. It is then no longer `exclusive`, but a permit still counts. */
+  /** Called when the lease is lost before that. It then keeps no caller from asking the store. */
   readonly onLost: () => void;
 }
 
@@ -13,11 +13,18 @@ export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
   #exclusive: Lease | undefined;
+  /** The number of retained leases that have been lost. */
+  #lost = 0;
 
   constructor(private readonly clock: Clock) {}
 
+  get isEmpty(): boolean {
+    return this.#leases.size === 0;
+  }
+
+  /** The number of leases that have not been lost. */
   get size(): number {
-    return this.#leases.size;
+    return this.#leases.size - this.#lost;
   }
 
   /** While it exists, no exclusive request or single attempt is sent, and the key counts as taken locally. */
@@ -36,7 +43,7 @@ export class LocalLeases {
 
   /** Returns the number of permits that this process has of a semaphore with `limit` permits. */
   permitsOf(limit: number): number {
-    return this.toArray().filter(({ mode }) => mode.limit === limit).length;
+    return this.toArray().filter(({ mode, isLost }) => mode.limit === limit && !isLost).length;
   }
 
   hasGrantSince(time: number): boolean {
@@ -55,6 +62,7 @@ export class LocalLeases {
     lease.retain(duration, {
       // The store may have kept the lease for all of `minHold`, so it stays listed, and is released at that time.
       onLost: () => {
+        this.#lost += 1;
         if (this.#exclusive === lease) this.#exclusive = undefined;
         onLost();
       },
@@ -70,7 +78,9 @@ export class LocalLeases {
   }
 
   remove(lease: Lease): void {
-    this.#leases.get(lease)?.cancel();
+    const retention = this.#leases.get(lease);
+    retention?.cancel();
+    if (retention !== undefined && lease.isLost) this.#lost -= 1;
     this.#leases.delete(lease);
     if (this.#exclusive === lease) this.#exclusive = undefined;
   }
