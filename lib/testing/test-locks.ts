@@ -92,6 +92,7 @@ export class TestLocks {
   readonly #memory: MemoryStore;
   readonly #store: TestStore;
   readonly #rivals = new Map<string, MeetableRival>();
+  /** The holds that the code under test has been granted since the last reset, by owner. */
   readonly #holds = new Map<string, StoreHold>();
   #taken: TakenLock[] = [];
 
@@ -147,22 +148,21 @@ export class TestLocks {
   }
 
   /**
-   * Takes the lock from the code under test: `held` becomes false, `signal` aborts and `lost` is emitted. The key goes
-   * to the next waiter.
+   * Takes the lock from every holder of the key: `held` becomes false, `signal` aborts and `lost` is emitted. The key
+   * goes to the next waiter.
    *
    * @throws Error when the code under test does not hold it
    */
   lose(key: string): void {
     const now = this.#memory.inspectSync(key);
-    const hold = this.#holds.get(key);
-    if (hold?.onLost === undefined || hold.owner !== now?.owner) {
+    const holds = (now?.holders ?? [now]).flatMap((holder) => this.#holds.get(holder?.owner ?? '') ?? []);
+    if (holds.every(({ onLost }) => onLost === undefined)) {
       const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no callback runs under it`;
       throw new Error(
         `lose("${key}"): ${instead} now. Call it inside the locked callback, or while the callback waits for the test.`,
       );
     }
-    void this.#memory.forceRelease(key);
-    hold.onLost(new Error('the test has taken the lock away'));
+    this.#revoke(holds, 'the test has taken the lock away');
   }
 
   /**
@@ -181,19 +181,28 @@ export class TestLocks {
 
   /**
    * Frees every key (even one kept by `minHold`), ends any outage and clears {@link taken}. Call it after each test.
+   * Holders lose their locks, as with {@link lose}. A call that is still waiting gets its key, and a leader campaigns
+   * again.
    */
   reset(): void {
-    for (const rival of this.#rivals.values()) rival.release();
-    for (const key of this.#holds.keys()) void this.#memory.forceRelease(key);
+    const holds = [...this.#holds.values()];
     this.#holds.clear();
-    this.available();
     this.#taken = [];
+    this.available();
+    for (const rival of this.#rivals.values()) rival.release();
+    this.#revoke(holds, 'the test has called reset()');
+  }
+
+  /** An engine that was not told would keep refusing the key's callers, without asking the store. */
+  #revoke(holds: readonly StoreHold[], reason: string): void {
+    for (const { key, owner } of holds) void this.#memory.abandon(key, owner);
+    for (const hold of holds) hold.onLost?.(new Error(reason));
   }
 
   #granted(hold: StoreHold, holder: string): void {
     const { key, owner, fence } = hold;
-    const again = this.#holds.get(key)?.owner === owner;
-    this.#holds.set(key, hold);
+    const again = this.#holds.has(owner);
+    this.#holds.set(owner, hold);
     if (!again && fence !== undefined) this.#taken.push({ key, holder, fencingToken: fencingToken(fence, 0) });
   }
 }

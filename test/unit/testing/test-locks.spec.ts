@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { once } from 'node:events';
+import type { AcquireOptions, Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock, testLocks, type TestLocks } from '../../../lib/testing/index.js';
 import { TestServices } from '../../support/test-services.js';
@@ -168,6 +169,20 @@ describe('lose()', () => {
     ]);
   });
 
+  it.each([{ permits: 3 }, { mode: 'shared' }] as const)('takes the key from every holder, with %j', async (mode) => {
+    const [a, b] = [service('a'), service('b')];
+    const held = await Promise.all([a, a, b].map((app) => app.acquire('x', mode)));
+    locks.lose('x');
+    expect([locks.held('x'), ...held.map(({ signal }) => signal.aborted)]).toEqual([false, true, true, true]);
+  });
+
+  it('takes the key from the holder that remains', async () => {
+    const first = await service().acquire('x', { permits: 2 });
+    await (await service().acquire('x', { permits: 2 })).release();
+    locks.lose('x');
+    expect(first.held).toBe(false);
+  });
+
   it('throws if the code under test does not hold the key', async () => {
     expect(() => locks.lose('x')).toThrow(/lose\("x"\): nobody holds it now/);
     await service().withLock('x', () => undefined);
@@ -211,4 +226,48 @@ it('reset() frees a key that minHold keeps', async () => {
   locks.reset();
   expect(locks.held('job')).toBe(false);
   expect(await service('b').withLock('job', { wait: 0 }, () => 'ran')).toBe('ran');
+});
+
+describe.each<AcquireOptions>([{}, { maxWaiters: 0 }, { permits: 2 }, { mode: 'shared' }])(
+  'after reset(), the same service finds a key with %j free',
+  (options) => {
+    const leftBehind: [string, (lock: Lock) => unknown][] = [
+      ['held', () => undefined],
+      ['cooling down', (lock) => lock.release()],
+    ];
+
+    it.each(leftBehind)('that was %s', async (_, leave) => {
+      const app = service();
+      const takeAll = () =>
+        Promise.all(
+          Array.from({ length: options.permits ?? 1 }, () => app.acquire('x', { ...options, minHold: '1m', wait: 0 })),
+        );
+      for (let test = 0; test < 3; test += 1) {
+        const held = await takeAll();
+        await Promise.all(held.map(leave));
+        locks.reset();
+        expect([locks.held('x'), held.some((lock) => lock.held)]).toEqual([false, false]);
+      }
+      expect(await app.withLock('x', { wait: 0 }, () => 'ran')).toBe('ran');
+    });
+  },
+);
+
+it('reset() passes a key to a call that still waits, and to nobody else', async () => {
+  const [a, b] = [service('a'), service('b')];
+  await a.withLock('x', () => undefined);
+  const rival = locks.contend('x');
+  const waiting = a.acquire('x');
+  await rival.met();
+  locks.reset();
+  expect([(await waiting).held, await b.tryAcquire('x')]).toEqual([true, null]);
+});
+
+it('a callback from before reset() does not release the lock of the next test', async () => {
+  const app = service();
+  const leaked = await app.acquire('x');
+  locks.reset();
+  const next = await app.acquire('x', { wait: 0 });
+  await leaked.release();
+  expect([next.held, locks.held('x')]).toEqual([true, true]);
 });
