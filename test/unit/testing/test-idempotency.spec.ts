@@ -1,0 +1,37 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
+import { testIdempotency } from '../../../lib/testing/index.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { Gate } from '../../support/time.js';
+
+describe.each(['default', 'archive'])('after reset(), in the record store "%s"', (store) => {
+  const idempotency = testIdempotency();
+  let app: TestingModule;
+  const run = (callback: () => unknown) => app.get(IdempotencyService).run('k', { store, wait: 0 }, callback);
+
+  beforeAll(async () => {
+    const records = { default: idempotency.records, archive: idempotency.records };
+    const imports = [IdempotencyModule.forRoot(store === 'default' ? idempotency : { ...idempotency, records })];
+    app = await Test.createTestingModule({ imports }).setLogger(silent).compile();
+  });
+  afterEach(() => idempotency.reset());
+  afterAll(() => app.close());
+
+  it.each(['first', 'second', 'third'])('the %s test runs its call once', async (result) => {
+    expect([await run(() => result), await run(() => 'repeat')]).toEqual([result, result]);
+  });
+
+  it('a call that is still running neither blocks its key nor leaves a record', async () => {
+    for (const next of ['before', 'after']) {
+      const gate = new Gate();
+      const running = run(() => gate.pass().then(() => 'late'));
+      await gate.reached;
+      idempotency.reset();
+      if (next === 'before') expect(await run(() => 'next')).toBe('next');
+      gate.open();
+      expect([await running, await run(() => 'next')]).toEqual(['late', 'next']);
+      idempotency.reset();
+    }
+  });
+});
