@@ -20,8 +20,11 @@ const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as c
  */
 export function fakeLockService(options: LockModuleOptions = {}): LockService {
   const hasStore = options.store !== undefined || options.stores !== undefined;
-  const { stores, instance, handOff, clock, defaults } = resolveModuleOptions(
-    hasStore ? options : { ...testLocks({ guarantees: CORRECTNESS_GUARANTEES }).options, ...options },
+  const { clock } = options;
+  const { stores, instance, handOff, defaults } = resolveModuleOptions(
+    hasStore
+      ? options
+      : { ...testLocks({ guarantees: CORRECTNESS_GUARANTEES, ...(clock && { clock }) }).options, ...options },
   );
   const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
   return new LockService(runtime);

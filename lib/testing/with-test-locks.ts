@@ -6,13 +6,14 @@ import { idempotentMethodIn } from '../idempotency/idempotent.decorator.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/lock-metadata.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';
+import { memoryRecords } from '../stores/memory/index.js';
 import { show } from '../utils/show.js';
 import { fakeLockService } from './fake-lock-service.js';
 import { testIdempotency } from './test-idempotency.js';
 
 /**
  * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of
- * their own, with the options of {@link testIdempotency}.
+ * their own, with the options of {@link testIdempotency} and the clock of `locks`.
  *
  * @param instance an object created with `new`; it is modified and returned
  * @param locks the service to lock with; objects that share one exclude each other. If the object also injects a
@@ -35,7 +36,10 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
       `withTestLocks(): the locks are ${show(locks)}, but must be a LockService. Pass fakeLockService(), or fakeLockService(locks.options) for what testLocks() returns.`,
     );
   }
-  const records = new IdempotencyRuntime(readModuleOptions(testIdempotency()));
+  const { clock } = locks.runtime.engine;
+  const records = new IdempotencyRuntime(
+    readModuleOptions({ ...testIdempotency(), records: memoryRecords({ clock }), clock }),
+  );
   // Not enumerable, so that deep equality checks in tests ignore them.
   const hidden = { configurable: true, writable: true };
   return Object.defineProperties(instance, {

@@ -1,7 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
+import { Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockService, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { fakeLockService, testLocks, withTestLocks } from '../../../lib/testing/index.js';
+import { fakeLockService, manualClock, testLocks, withTestLocks } from '../../../lib/testing/index.js';
 import { nextTurn } from '../../support/time.js';
 
 class OrderService {
@@ -98,5 +99,32 @@ describe('fakeLockService()', () => {
     expect(await fakeLockService().withLock('k', strict, async () => 'ran')).toBe('ran');
     const archived = fakeLockService({ stores: { default: memoryStore(), archive: memoryStore() } });
     expect(await archived.withLock('k', { store: 'archive' }, async () => 'ran')).toBe('ran');
+  });
+});
+
+describe('the clock of fakeLockService()', () => {
+  it('is also that of its store', async () => {
+    const clock = manualClock();
+    const locks = fakeLockService({ clock });
+    const [renewed, expiring] = [await locks.acquire('a'), await locks.acquire('b', { renew: false })];
+    await clock.advance(3_600_000);
+    expect([renewed.held, expiring.held]).toEqual([true, false]);
+    expect(await locks.withLock(['b', 'c'], () => 'ran')).toBe('ran');
+  });
+
+  it('is also that of the records of withTestLocks()', async () => {
+    class Payments {
+      runs = 0;
+
+      @Idempotent('pay', { retain: '1h' })
+      async pay(): Promise<number> {
+        return (this.runs += 1);
+      }
+    }
+    const clock = manualClock();
+    const payments = withTestLocks(new Payments(), fakeLockService({ clock }));
+    expect([await payments.pay(), await payments.pay()]).toEqual([1, 1]);
+    await clock.advance(3_600_000);
+    expect(await payments.pay()).toBe(2);
   });
 });
