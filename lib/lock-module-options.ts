@@ -179,6 +179,8 @@ type Own =
 
 export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
+  /** Set if locking is disabled, so that a lock can name any store. */
+  readonly createStore: (() => LockStore) | undefined;
   /** The default lock options, including the name of the default store. */
   readonly defaults: ResolvedLockOptions & { readonly store: string };
 }
@@ -197,6 +199,7 @@ export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAP
   return {
     ...values,
     stores,
+    createStore: defaults.enabled ? undefined : () => noStore,
     defaults,
     // With locking disabled, an unreachable store must not prevent the application from starting.
     lazyConnect: values.lazyConnect || !defaults.enabled,
@@ -211,7 +214,7 @@ async function refuse(): Promise<never> {
   );
 }
 
-/** A placeholder for when locking is disabled and no store is configured. */
+/** A placeholder for a store that is not configured, because locking is disabled. */
 const noStore: LockStore = {
   name: 'none',
   guarantees: {
@@ -233,11 +236,11 @@ const noStore: LockStore = {
 };
 
 function storesOf(
-  { store, stores, enabled }: Pick<Values<typeof RULES>, 'store' | 'stores' | 'enabled'>,
+  { store, stores, defaultStore = 'default', enabled }: Values<typeof RULES>,
   given: LockModuleOptions,
   callSite: string,
 ): ReadonlyMap<string, LockStore> {
-  if (enabled === false && store === undefined && stores === undefined) return new Map([['default', noStore]]);
+  if (enabled === false && store === undefined && stores === undefined) return new Map([[defaultStore, noStore]]);
   requireOne({ ...given }, ['store', 'stores'], { ...SHAPE, callSite });
   return stores ?? new Map([['default', store as LockStore]]);
 }

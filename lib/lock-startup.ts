@@ -10,8 +10,8 @@ export async function startRuntime(
   options: ResolvedModuleOptions,
   logger: LoggerService | false,
 ): Promise<LockRuntime> {
-  const { stores, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
-  const engine = new LockEngine({ stores, label: instance, handOff, clock });
+  const { stores, createStore, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
+  const engine = new LockEngine({ stores, createStore, label: instance, handOff, clock });
   if (logger) logLockEvents(engine.events, logger);
   if (logger && !defaults.enabled)
     logger.warn(

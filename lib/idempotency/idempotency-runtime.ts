@@ -121,11 +121,14 @@ export class IdempotencyRuntime {
   private starting: Promise<void> | undefined;
   private readonly closing = new AbortController();
 
-  constructor(readonly settings: IdempotencySettings) {
+  /** @param createStore creates the store for a name that `settings` lacks. Default: such a name is an error */
+  constructor(
+    readonly settings: IdempotencySettings,
+    private readonly createStore?: () => RecordStore,
+  ) {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
-    for (const [name, records] of settings.records)
-      this.backends.set(name, new RecordBackend(name, records, this.logger));
+    for (const [name, records] of settings.records) this.addBackend(name, records);
   }
 
   /**
@@ -244,6 +247,7 @@ export class IdempotencyRuntime {
   backendOf(name: string, callSite: string): NamedStore<RecordStore> {
     const backend = this.backends.get(name);
     if (backend !== undefined) return backend;
+    if (this.createStore !== undefined) return this.addBackend(name, this.createStore());
     const names = [...this.settings.records.keys()].join(', ');
     throw optionError(callSite, `there is no record store ${show(name)}. The module has: ${names}`);
   }
@@ -276,6 +280,12 @@ export class IdempotencyRuntime {
     for (const lease of this.leases) lease.end();
     await this.cleaner.close();
     await Promise.all([...this.backends.values()].map((backend) => backend.close()));
+  }
+
+  private addBackend(name: string, records: RecordStore): NamedStore<RecordStore> {
+    const backend = new RecordBackend(name, records, this.logger);
+    this.backends.set(name, backend);
+    return backend;
   }
 
   private waiters(): Activity[] {

@@ -10,8 +10,8 @@ const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as c
  * Creates a `LockService` for unit tests, without Nest. Locks are real but kept in memory: keys and options are
  * validated, and a second call for a held key waits or fails. It needs no closing and does not keep the process alive.
  *
- * @param options the options of `LockModule.forRoot()`, or `testLocks().options`. The default store satisfies
- * `guarantee: 'correctness'`
+ * @param options the options of `LockModule.forRoot()`, or `testLocks().options`. Without `store` or `stores`, a lock
+ * can name any store, and each satisfies `guarantee: 'correctness'`
  * @throws LockOptionsError when an option is invalid
  * @example
  * ```ts
@@ -19,13 +19,12 @@ const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as c
  * ```
  */
 export function fakeLockService(options: LockModuleOptions = {}): LockService {
-  const hasStore = options.store !== undefined || options.stores !== undefined;
   const { clock } = options;
-  const { stores, instance, handOff, defaults } = resolveModuleOptions(
-    hasStore
-      ? options
-      : { ...testLocks({ guarantees: CORRECTNESS_GUARANTEES, ...(clock && { clock }) }).options, ...options },
-  );
-  const runtime = new LockRuntime(new LockEngine({ stores, label: instance, handOff, clock }), defaults);
-  return new LockService(runtime);
+  const inMemory = () => testLocks({ guarantees: CORRECTNESS_GUARANTEES, ...(clock && { clock }) }).options;
+  const hasStore = options.store !== undefined || options.stores !== undefined;
+  const resolved = resolveModuleOptions(hasStore ? options : { ...inMemory(), ...options });
+  const { stores, instance, handOff, defaults } = resolved;
+  const createStore = hasStore ? resolved.createStore : () => inMemory().store;
+  const engine = new LockEngine({ stores, createStore, label: instance, handOff, clock });
+  return new LockService(new LockRuntime(engine, defaults));
 }

@@ -13,7 +13,7 @@ import { testIdempotency } from './test-idempotency.js';
 
 /**
  * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of
- * their own, with the options of {@link testIdempotency} and the clock of `locks`.
+ * their own, with the options of {@link testIdempotency} and the clock of `locks`. They can name any record store.
  *
  * @param instance an object created with `new`; it is modified and returned
  * @param locks the service to lock with; objects that share one exclude each other. If the object also injects a
@@ -37,9 +37,9 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
     );
   }
   const { clock } = locks.runtime.engine;
-  const records = new IdempotencyRuntime(
-    readModuleOptions({ ...testIdempotency(), records: memoryRecords({ clock }), clock }),
-  );
+  const createStore = () => memoryRecords({ clock });
+  const settings = readModuleOptions({ ...testIdempotency(), records: createStore(), clock });
+  const records = new IdempotencyRuntime(settings, createStore);
   // Not enumerable, so that deep equality checks in tests ignore them.
   const hidden = { configurable: true, writable: true };
   return Object.defineProperties(instance, {

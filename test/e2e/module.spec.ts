@@ -5,9 +5,11 @@ import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import {
   DistributedLock,
+  LeaderElection,
   LockModule,
   LockOptionsError,
   LockService,
+  WithoutOverlapping,
   type LockModuleOptions,
   type LockStore,
 } from '../../lib/index.js';
@@ -249,6 +251,36 @@ describe('LockModule', () => {
     await expect(locks.inspect('k')).rejects.toMatchObject({ detail: expect.stringContaining('there is no store') });
     await app.close();
   });
+
+  it.each([{}, { defaultStore: 'main' }, { store: memoryStore() }])(
+    'accepts any store name when locking is disabled, with %j',
+    async (options) => {
+      @Injectable()
+      @LeaderElection('feed', { store: 'leaders' })
+      class Jobs {
+        onLeadershipAcquired(): void {}
+
+        @DistributedLock('job', { store: 'locks' })
+        @WithoutOverlapping({ store: 'jobs' })
+        async run() {
+          return 'run';
+        }
+      }
+      const imports = [LockModule.forRoot({ ...options, enabled: false })];
+      const app = await Test.createTestingModule({ imports, providers: [Jobs] })
+        .setLogger(silent)
+        .compile();
+      await app.init();
+      const locks = app.get(LockService);
+      expect(await app.get(Jobs).run()).toBe('run');
+      expect(await locks.withLock('k', { store: 'other' }, ({ store }) => store)).toBe('other');
+      // Not on the default store instead.
+      await expect(locks.forceRelease('k', { store: 'other' })).rejects.toMatchObject({
+        detail: expect.stringContaining('locking is disabled'),
+      });
+      await app.close();
+    },
+  );
 
   it('fails to start if a class uses another copy of the package', async () => {
     const copy = '../../lib/lock.service.js?copy';

@@ -53,6 +53,8 @@ import { KeyBatch, Waiter } from './waiting/waiter.js';
 interface EngineOptions {
   /** At least one store, by name. */
   readonly stores: ReadonlyMap<string, LockStore>;
+  /** Creates the store for any other name, on its first use. Default: such a name is an error. */
+  readonly createStore?: (() => LockStore) | undefined;
   /** The name that stores show for this process. */
   readonly label: string;
   readonly handOff: HandOffLimits;
@@ -76,6 +78,7 @@ export class LockEngine implements LockTelemetrySource {
 
   readonly #context: EngineContext;
   readonly #backends = new Map<string, Backend>();
+  readonly #createStore: EngineOptions['createStore'];
   readonly #queues = new Map<Backend, KeyMap<KeyQueue>>();
   readonly #announcement = new AbortController();
   readonly #tasks = new Set<Activity>();
@@ -88,7 +91,7 @@ export class LockEngine implements LockTelemetrySource {
     this.events.emit('leaked', { ...about(hold.backend, hold.request), held: this.clock.now() - hold.acquiredAt });
   });
 
-  constructor({ stores, label, handOff, clock = systemClock }: EngineOptions) {
+  constructor({ stores, createStore, label, handOff, clock = systemClock }: EngineOptions) {
     this.clock = clock;
     this.label = label;
     this.#context = {
@@ -103,11 +106,8 @@ export class LockEngine implements LockTelemetrySource {
       tracer: undefined,
     };
     this.claims = new Claims(this.#context);
-    for (const [name, store] of stores) {
-      const backend = new Backend(name, store, this.events);
-      this.#backends.set(name, backend);
-      this.#queues.set(backend, new KeyMap());
-    }
+    this.#createStore = createStore;
+    for (const [name, store] of stores) this.#addBackend(name, store);
   }
 
   get stores(): readonly StoreName[] {
@@ -129,6 +129,7 @@ export class LockEngine implements LockTelemetrySource {
   backend(name: string, callSite: string): Backend {
     const backend = this.#backends.get(name);
     if (backend !== undefined) return backend;
+    if (this.#createStore !== undefined) return this.#addBackend(name, this.#createStore());
     const known = [...this.#backends.keys()].map((known) => `"${known}"`).join(', ');
     throw new LockOptionsError(`${callSite}: there is no store "${name}"; the module has ${known}.`);
   }
@@ -322,6 +323,13 @@ export class LockEngine implements LockTelemetrySource {
     for (const queue of this.allQueues()) queue.close();
     await this.#context.cleaner.close();
     await Promise.allSettled([...this.#backends.values()].map((backend) => backend.close()));
+  }
+
+  #addBackend(name: string, store: LockStore): Backend {
+    const backend = new Backend(name, store, this.events);
+    this.#backends.set(name, backend);
+    this.#queues.set(backend, new KeyMap());
+    return backend;
   }
 
   /** Acquires all keys of a call or none, under one deadline. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { Idempotent } from '../../../lib/idempotency/index.js';
-import { DistributedLock, LockService, type Lock } from '../../../lib/index.js';
+import { DistributedLock, LockService, WithoutOverlapping, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, manualClock, testLocks, withTestLocks } from '../../../lib/testing/index.js';
 import { nextTurn } from '../../support/time.js';
@@ -126,5 +126,38 @@ describe('the clock of fakeLockService()', () => {
     expect([await payments.pay(), await payments.pay()]).toEqual([1, 1]);
     await clock.advance(3_600_000);
     expect(await payments.pay()).toBe(2);
+  });
+});
+
+describe('a named store', () => {
+  class Archive {
+    runs = 0;
+
+    @Idempotent('add', { store: 'records' })
+    @DistributedLock('archive', { store: 'locks' })
+    @WithoutOverlapping({ store: 'jobs' })
+    async add(): Promise<number> {
+      return (this.runs += 1);
+    }
+  }
+
+  it.each([{}, { enabled: false }, { enabled: false, store: memoryStore() }])(
+    'needs no set-up in withTestLocks() with the options %j',
+    async (options) => {
+      const archive = withTestLocks(new Archive(), fakeLockService(options));
+      expect([await archive.add(), await archive.add()]).toEqual([1, 1]);
+    },
+  );
+
+  it('has keys of its own in fakeLockService()', async () => {
+    const locks = fakeLockService();
+    const taken = [];
+    for (const store of ['default', 'archive', 'archive']) taken.push(await locks.tryAcquire('k', { store }));
+    expect(taken.map((lock) => lock?.store)).toEqual(['default', 'archive', undefined]);
+  });
+
+  it('must exist if the test has given the stores, because it would escape their control', async () => {
+    const archive = withTestLocks(new Archive(), fakeLockService(testLocks().options));
+    await expect(archive.add()).rejects.toThrow('there is no store "locks"');
   });
 });
