@@ -19,6 +19,8 @@ export interface Call {
   readonly args: readonly unknown[];
   /** Returns the request that the call serves, if any. */
   readonly request: () => unknown;
+  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no request. */
+  readonly isUnlocked?: () => boolean;
 }
 
 export type ResolveKeys = (call: Call) => readonly string[];
@@ -124,7 +126,11 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
   const read = parameters().get(root);
   if (read === undefined && root === 'ctx' && path.length > 0) {
     refuseHiddenContext(placeholder, info);
-    return ({ request }) => follow(request() ?? refuseMissingRequest(placeholder, info));
+    return ({ request, isUnlocked }) => {
+      const current = request();
+      if (current !== undefined && current !== null) return follow(current);
+      return isUnlocked?.() ? placeholder.text : refuseMissingRequest(placeholder, info);
+    };
   }
   const parameter = requireReadable(read, placeholder, info, parameters());
   return ({ args }) => follow(parameter(args));
@@ -153,7 +159,8 @@ function refuseHiddenContext({ text }: Placeholder, { method, named, arity, call
 function refuseMissingRequest({ text }: Placeholder, { callSite }: MethodInfo): never {
   throw new LockKeyError(
     `${callSite}: <${text}> is undefined, because the call has no request. Pass the value as an argument. If a handler made the ` +
-      'call, add @UseInterceptors(LockInterceptor) to it, or set interceptor: true in LockModule.',
+      'call, add @UseInterceptors(LockInterceptor) to it, or set interceptor: true in LockModule. ' +
+      'In a test, send a request. To call the method directly, use enabled: false for a lock, and testIdempotency() for @Idempotent.',
   );
 }
 

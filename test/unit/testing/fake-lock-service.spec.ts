@@ -161,3 +161,30 @@ describe('a named store', () => {
     await expect(archive.add()).rejects.toThrow('there is no store "locks"');
   });
 });
+
+describe('a direct call of a method whose key reads the request', () => {
+  class Carts {
+    constructor(private readonly locks: LockService) {}
+
+    @DistributedLock('cart:<ctx.user.id>:<cartId>')
+    async checkOut(cartId: string | undefined): Promise<string> {
+      return `${cartId} under ${this.locks.current()?.key}`;
+    }
+
+    @DistributedLock('cart:<ctx.user.id>', { enabled: true })
+    async alwaysLocked(): Promise<void> {}
+  }
+  const cartsWith = (locks: LockService) => withTestLocks(new Carts(locks), locks);
+
+  it('runs with locks off, but its arguments are still validated', async () => {
+    const carts = cartsWith(fakeLockService({ enabled: false }));
+    expect(await carts.checkOut('7')).toBe('7 under cart:ctx.user.id:7');
+    await expect(carts.checkOut(undefined)).rejects.toThrow('<cartId> is undefined');
+  });
+
+  it('fails with advice for a test with locks on', async () => {
+    const advice = /the call has no request.*In a test, send a request.*enabled: false/;
+    await expect(cartsWith(fakeLockService()).checkOut('7')).rejects.toThrow(advice);
+    await expect(cartsWith(fakeLockService({ enabled: false })).alwaysLocked()).rejects.toThrow(advice);
+  });
+});
