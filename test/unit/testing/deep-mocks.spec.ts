@@ -1,10 +1,13 @@
 import { createMock } from '@golevelup/ts-jest';
 import { describe, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { createRequire } from 'node:module';
 import { of, ReplaySubject, type Observable } from 'rxjs';
 import { Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, OnOneInstance, WithoutOverlapping } from '../../../lib/index.js';
 import { fakeLockService, testLocks, withTestLocks } from '../../../lib/testing/index.js';
+
+Logger.overrideLogger(false);
 
 /** The bundle for browsers has an `Observable` class of its own. */
 const otherRxjs = createRequire(import.meta.url)('../../../node_modules/rxjs/dist/bundles/rxjs.umd.js') as {

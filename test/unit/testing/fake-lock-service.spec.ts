@@ -1,9 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockService, WithoutOverlapping, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { fakeLockService, manualClock, testLocks, withTestLocks } from '../../../lib/testing/index.js';
 import { nextTurn } from '../../support/time.js';
+
+Logger.overrideLogger(false);
 
 class OrderService {
   readonly paid: string[] = [];
