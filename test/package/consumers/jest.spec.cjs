@@ -1,10 +1,14 @@
 require('reflect-metadata');
+const { createMock } = require('@golevelup/ts-jest');
 const runner = require('@jest/globals');
 const { Test } = require('@nestjs/testing');
-const { DistributedLock, LockModule, LockService, isLockError } = require('nestjs-distributed-lock');
+const main = require('nestjs-distributed-lock');
+const idempotency = require('nestjs-distributed-lock/idempotency');
 const { memoryStore } = require('nestjs-distributed-lock/memory');
-const { fakeLockService, withTestLocks } = require('nestjs-distributed-lock/testing');
+const testing = require('nestjs-distributed-lock/testing');
+const { specifySetUps } = require('./set-ups.cjs');
 const { specify } = require('./specification.cjs');
 
-const imports = { DistributedLock, LockModule, LockService, isLockError, memoryStore, fakeLockService, withTestLocks };
-specify(runner, { Test, ...imports });
+const imports = { Test, createMock, memoryStore, ...main, ...idempotency, ...testing };
+specify(runner, imports);
+specifySetUps(runner, imports);
