@@ -1,6 +1,6 @@
 // The examples of docs/guides/testing.md are here word for word, and run: the last test compares them.
 // test/package/scaffold.redis.spec.ts runs the other tests with Vitest too, in a project of `nest new`.
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
@@ -247,6 +247,63 @@ describe('without Nest', () => {
     const lockService = fakeLockService();
     const orders = withTestLocks(new OrderService(shop, lockService), lockService);
     await orders.pay('7');
+  });
+
+  class CartController {
+    @Post('checkout')
+    @DistributedLock('cart:<ctx.user.id>')
+    async checkOut(): Promise<string> {
+      return 'checked out';
+    }
+  }
+
+  it('checks out', async () => {
+    const carts = withTestLocks(new CartController(), fakeLockService({ enabled: false }));
+    await expect(carts.checkOut()).resolves.toBe('checked out');
+  });
+});
+
+describe('one application for all tests', () => {
+  const locks = testLocks();
+  const idempotency = testIdempotency();
+  // imports: [LockModule.forRoot(locks.options), IdempotencyModule.forRoot(idempotency)]
+
+  afterEach(() => {
+    locks.reset();
+    idempotency.reset();
+  });
+
+  const archive = testLocks();
+  const { store, ...options } = locks.options;
+  const records = { default: idempotency.records, archive: idempotency.records };
+  const imports = [
+    LockModule.forRoot({ ...options, stores: { default: store, archive: archive.options.store } }),
+    IdempotencyModule.forRoot({ ...idempotency, records }),
+  ];
+
+  @Injectable()
+  class Reports {
+    @Idempotent('send:<reportId>', { store: 'archive' })
+    @DistributedLock('report:<reportId>', { minHold: '1m', wait: 0 })
+    @DistributedLock('archive', { store: 'archive' })
+    async send(reportId: string, text: string): Promise<string> {
+      return `${reportId}: ${text}`;
+    }
+  }
+  let app: TestingModule;
+
+  beforeAll(async () => {
+    app = await Test.createTestingModule({ imports, providers: [Reports] })
+      .setLogger(silent)
+      .compile();
+    await app.init();
+  });
+  afterEach(() => archive.reset());
+  afterAll(() => app.close());
+
+  it.each(['first', 'second'])('runs the %s test on free keys and without records', async (text) => {
+    expect(await app.get(Reports).send('7', text)).toBe(`7: ${text}`);
+    expect([locks, archive].map(({ taken }) => taken.map(({ key }) => key))).toEqual([['report:7'], ['archive']]);
   });
 });
 
