@@ -1,4 +1,5 @@
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
+import { VARIANTS } from './scripts/test-variants.mjs';
 import { hasServer, serverUrl } from './tools/servers/binaries.mjs';
 
 const SERVERS = [
@@ -15,6 +16,9 @@ const SERVERS = [
   'sqlite',
   'rabbitmq',
 ];
+
+/** The SQLite contract uses a prebuilt driver, so it runs even if better-sqlite3 is not compiled. */
+const CONTRACT_SERVERS = SERVERS.filter((name) => name !== 'sqlite');
 
 /** Matches the specs whose file name mentions a missing server. Contract tests can use an external server instead. */
 function unavailable(servers) {
@@ -71,10 +75,14 @@ export default {
     project('unit', ['unit/**/*'], { servers: [] }),
     project('simulation', ['simulation/**/*']),
     project('e2e', ['e2e/**/*']),
-    // The SQLite contract uses a prebuilt driver, so it runs even if better-sqlite3 is not compiled.
-    project('contract', ['contract/*'], { servers: SERVERS.filter((name) => name !== 'sqlite') }),
+    project('contract', ['contract/*'], { servers: CONTRACT_SERVERS }),
 
     // Level 2: `.ci/run` adds these.
+    project(
+      'variants',
+      VARIANTS.flatMap(({ specs }) => specs),
+      { servers: CONTRACT_SERVERS },
+    ),
     project('integration', ['integration/**/*']),
     project('faults', ['faults/**/*']),
     project('browser', ['browser/**/*']),

@@ -44,6 +44,7 @@ jobs:
           - { node: 24 }
           - { node: 26 }
           # The Jest projects of level 2. nightly.yml also runs those of level 3.
+          - { node: 24, project: variants }
           - { node: 24, project: integration }
           - { node: 24, project: faults }
           - { node: 24, project: browser }

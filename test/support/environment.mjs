@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { TestEnvironment } from 'jest-environment-node';
+import { VARIANTS } from '../../scripts/test-variants.mjs';
 
 // npm exports this setting of .npmrc. The package tests must resolve peer dependencies as a user's npm does.
 delete process.env.npm_config_legacy_peer_deps;
@@ -27,14 +28,32 @@ const CLOCK_STEP_MS = 10;
 /** Changes only if the system clock is stepped. A spec's fake timers do not reach this module. */
 const clockOffset = () => Date.now() - performance.now();
 
+/** Removes the tests of a group that `keep` refuses, so that they are not reported as skipped. */
+function prune(group, keep, titles = []) {
+  group.children = group.children.filter((child) => {
+    if (child.type === 'test') return keep([...titles, child.name].join(' › '));
+    prune(child, keep, [...titles, child.name]);
+    return child.children.length > 0;
+  });
+}
+
 /**
- * Jest's Node environment. At a failure, it shows the servers' logs and any step of the system clock. It also cleans up
- * what would outlive a spec.
+ * Jest's Node environment. It leaves out the tests of another level. At a failure, it shows the servers' logs and any
+ * step of the system clock. It also cleans up what would outlive a spec.
  */
 export default class Environment extends TestEnvironment {
   /** The servers whose log has been shown. Later failures of a spec are usually caused by the first. */
   #shown = new WeakSet();
   #clockOffsetAtStart = 0;
+  #belongsToProject;
+
+  constructor(config, context) {
+    super(config, context);
+    const isOwn = (spec) => context.testPath.endsWith(`/test/${spec}.spec.ts`);
+    const patterns = VARIANTS.filter(({ specs }) => specs.some(isOwn)).flatMap(({ titles }) => titles);
+    const runsVariants = config.projectConfig.displayName.name === 'variants';
+    this.#belongsToProject = (title) => patterns.some((pattern) => pattern.test(title)) === runsVariants;
+  }
 
   /** Registered by ServerProcess. */
   get #servers() {
@@ -48,7 +67,8 @@ export default class Environment extends TestEnvironment {
     this.global.FinalizationRegistry = InertFinalizationRegistry;
   }
 
-  handleTestEvent({ name, test }) {
+  handleTestEvent({ name, test }, { rootDescribeBlock }) {
+    if (name === 'run_start') prune(rootDescribeBlock, this.#belongsToProject);
     if (name === 'test_start') this.#clockOffsetAtStart = clockOffset();
     if (name !== 'test_fn_failure') return;
     this.#reportClockStep(test);

@@ -3,11 +3,13 @@ import { relative } from 'node:path/posix';
 import JestRunner from 'jest-runner';
 
 /**
- * The phases of a run, in order. A spec runs in the first phase whose pattern matches its path. A lease expires even
- * while a compiler has the CPU, so only the specs that mostly wait share a core.
+ * The phases of a run, in order. A spec runs in the first phase that matches its path and project. A lease expires
+ * even while a compiler has the CPU, so only the specs that mostly wait share a core.
  */
 const PHASES = [
   // These spend about 85 % of their time waiting for leases and timeouts, so they can all run at once.
+  { specs: /^contract\//, project: 'contract', workersPerCore: 5 },
+  // The rest of the same specs. Their faults would disturb the first phase on an external server.
   { specs: /^contract\//, workersPerCore: 5 },
   // These are CPU-bound, so each gets a core.
   { specs: /(^|\/)(unit|simulation|e2e|compiler|package)\/|^browser\/site\./, workersPerCore: 1 },
@@ -31,7 +33,10 @@ export default class PhasedRunner {
   }
 
   async runTests(tests, watcher, options) {
-    const phaseOf = ({ path }) => PHASES.find(({ specs }) => specs.test(relative('test', path)));
+    const phaseOf = ({ path, context }) => {
+      const { name } = context.config.displayName;
+      return PHASES.find(({ specs, project = name }) => project === name && specs.test(relative('test', path)));
+    };
     for (const phase of PHASES) {
       const own = tests.filter((test) => phaseOf(test) === phase);
       if (own.length === 0 || watcher.isInterrupted()) continue;
