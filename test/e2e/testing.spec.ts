@@ -263,6 +263,25 @@ describe('without Nest', () => {
   });
 });
 
+it('with locks off, a request needs no user for a key with <ctx.user.id>', async () => {
+  @Controller()
+  class Carts {
+    @Post('checkout')
+    @DistributedLock('cart:<ctx.user.id>')
+    async checkOut(): Promise<void> {}
+  }
+  for (const [enabled, status] of [
+    [false, 201],
+    [true, 400],
+  ] as const) {
+    const imports = [LockModule.forRoot({ ...testLocks().options, enabled })];
+    const module = await Test.createTestingModule({ imports, controllers: [Carts] }).setLogger(silent).compile();
+    const app = await module.createNestApplication().init();
+    await request(app.getHttpServer()).post('/checkout').expect(status);
+    await app.close();
+  }
+});
+
 describe('one application for all tests', () => {
   const locks = testLocks();
   const idempotency = testIdempotency();

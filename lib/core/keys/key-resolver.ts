@@ -19,7 +19,7 @@ export interface Call {
   readonly args: readonly unknown[];
   /** Returns the request that the call serves, if any. */
   readonly request: () => unknown;
-  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no request. */
+  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no value from a request. */
   readonly isUnlocked?: () => boolean;
 }
 
@@ -128,8 +128,8 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
     refuseHiddenContext(placeholder, info);
     return ({ request, isUnlocked }) => {
       const current = request();
-      if (current !== undefined && current !== null) return follow(current);
-      return isUnlocked?.() ? placeholder.text : refuseMissingRequest(placeholder, info);
+      if (isUnlocked?.()) return follow(current) ?? placeholder.text;
+      return follow(current ?? refuseMissingRequest(placeholder, info));
     };
   }
   const parameter = requireReadable(read, placeholder, info, parameters());
