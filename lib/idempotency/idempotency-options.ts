@@ -216,6 +216,13 @@ const MODULE_RULES = {
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
+  // Counts its calls. It is among the options so that it survives a spread, even one that replaces `records`.
+  reset: rules.optional(
+    rules.check<{ readonly count: number }>(
+      'the function of testIdempotency()',
+      (value) => typeof value === 'function' && 'count' in value,
+    ),
+  ),
   encryption: rules.optional(
     nested('{ keys, current }', {
       keys: rules.must<IdempotencyEncryption['keys']>('an object that maps IDs to keys', () => undefined),
@@ -223,7 +230,7 @@ const MODULE_RULES = {
       allowUnencrypted: rules.withDefault(false, rules.bool),
     }),
   ),
-} satisfies RulesFor<IdempotencyModuleOptions>;
+} satisfies RulesFor<IdempotencyModuleOptions & { readonly reset?: unknown }>;
 
 export type IdempotencySettings = Values<typeof MODULE_RULES>;
 type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };

@@ -64,12 +64,10 @@ const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
 /**
- * The property with which the store of `testIdempotency()` gives later calls other keys. Deleting its records would not
- * do: a call in flight would still block its key in this process, and store its record afterwards.
+ * A test's reset gives later calls other keys. Deleting the records would not do: a call in flight would still block
+ * its key in this process, and store its record afterwards.
  */
-export const KEY_PREFIX = Symbol.for('nestjs-distributed-lock:record-key-prefix');
-
-const keyPrefixOf = (records: RecordStore & { readonly [KEY_PREFIX]?: string }): string => records[KEY_PREFIX] ?? '';
+const keyPrefixOf = ({ reset }: IdempotencySettings): string => (reset?.count ? `<reset>:${reset.count}:` : '');
 
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
@@ -167,12 +165,12 @@ export class IdempotencyRuntime {
   /** Waits until the key has a completed record, or this call may run its callback. */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
+    const recordKey = keyPrefixOf(this.settings) + recordKeyOf(idempotentCall);
     const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
     const records = backend.store;
-    const recordKey = keyPrefixOf(records) + recordKeyOf(idempotentCall);
     const owner = ownerToken();
     const call: Call = {
       key,

@@ -6,6 +6,7 @@ import type { INestApplication } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { DistributedLock, LOCK_MODULE_OPTIONS, LockModule, LockService } from 'nestjs-distributed-lock';
 import { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
+import { memoryRecords } from 'nestjs-distributed-lock/memory';
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
 import {
   fakeLockService,
@@ -275,7 +276,9 @@ it('with locks off, a request needs no user for a key with <ctx.user.id>', async
     [true, 400],
   ] as const) {
     const imports = [LockModule.forRoot({ ...testLocks().options, enabled })];
-    const module = await Test.createTestingModule({ imports, controllers: [Carts] }).setLogger(silent).compile();
+    const module = await Test.createTestingModule({ imports, controllers: [Carts] })
+      .setLogger(silent)
+      .compile();
     const app = await module.createNestApplication().init();
     await request(app.getHttpServer()).post('/checkout').expect(status);
     await app.close();
@@ -294,7 +297,7 @@ describe('one application for all tests', () => {
 
   const archive = testLocks();
   const { store, ...options } = locks.options;
-  const records = { default: idempotency.records, archive: idempotency.records };
+  const records = { default: memoryRecords(), archive: memoryRecords() };
   const imports = [
     LockModule.forRoot({ ...options, stores: { default: store, archive: archive.options.store } }),
     IdempotencyModule.forRoot({ ...idempotency, records }),

@@ -1,18 +1,28 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
-import { testIdempotency } from '../../../lib/testing/index.js';
+import { memoryRecords } from '../../../lib/stores/memory/index.js';
+import { manualClock, testIdempotency } from '../../../lib/testing/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { Gate } from '../../support/time.js';
 
-describe.each(['default', 'archive'])('after reset(), in the record store "%s"', (store) => {
-  const idempotency = testIdempotency();
+const clock = manualClock();
+
+describe.each([
+  ['its own store', 'default', () => testIdempotency()],
+  ['a store with a clock', 'default', () => ({ ...testIdempotency(), clock, records: memoryRecords({ clock }) })],
+  [
+    'a named store',
+    'archive',
+    () => ({ ...testIdempotency(), records: { default: memoryRecords(), archive: memoryRecords() } }),
+  ],
+])('after reset(), with %s', (_, store, create) => {
+  const idempotency = create();
   let app: TestingModule;
   const run = (callback: () => unknown) => app.get(IdempotencyService).run('k', { store, wait: 0 }, callback);
 
   beforeAll(async () => {
-    const records = { default: idempotency.records, archive: idempotency.records };
-    const imports = [IdempotencyModule.forRoot(store === 'default' ? idempotency : { ...idempotency, records })];
+    const imports = [IdempotencyModule.forRoot(idempotency)];
     app = await Test.createTestingModule({ imports }).setLogger(silent).compile();
   });
   afterEach(() => idempotency.reset());
