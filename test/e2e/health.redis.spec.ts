@@ -166,6 +166,11 @@ describe('LockHealthIndicator', () => {
     expect(await check()).toMatchObject({ status: 200, locks: { status: 'up', enabled: false, stores: {} } });
   });
 
+  it('accepts any store name when locking is disabled', async () => {
+    await start({ enabled: false });
+    expect(await check({ store: 'archive' })).toMatchObject({ status: 200, locks: { status: 'up', enabled: false } });
+  });
+
   it('inspects a key without locking it', async () => {
     const store = memoryStore();
     const acquire = store.acquire.bind(store);

@@ -61,15 +61,15 @@ export class LockHealthIndicator {
    * 10, which expects a `HealthCheckError` to be thrown.
    *
    * @param key the name of the result in the health report
-   * @throws LockOptionsError for an unknown option or store
+   * @throws LockOptionsError for an unknown option, or for an unknown store while locking is enabled
    */
   async pingCheck<Key extends string>(key: Key, options: LockHealthOptions = {}): Promise<Record<Key, LockHealth>> {
-    const { stores, timeout } = this.resolve(options);
+    const { store: name, timeout } = readOptions(SHAPE, RULES, options);
     const result = (health: LockHealth) => ({ [key]: health }) as Record<Key, LockHealth>;
     // With locking disabled, the module does not open its stores.
     if (!this.locks.runtime.defaults.enabled) return result({ status: 'up', stores: {}, enabled: false });
     const found = await Promise.all(
-      stores.map(async (store) => [store.name, await this.check(store, timeout)] as const),
+      this.storesOf(name).map(async (store) => [store.name, await this.check(store, timeout)] as const),
     );
     const status = found.every(([, health]) => health.status === 'up') ? 'up' : 'down';
     const health = result({ status, stores: Object.fromEntries(found) });
@@ -78,11 +78,10 @@ export class LockHealthIndicator {
     return health;
   }
 
-  private resolve(options: LockHealthOptions): { stores: readonly StoreName[]; timeout: number } {
-    const { store, timeout } = readOptions(SHAPE, RULES, options);
+  private storesOf(store: string | undefined): readonly StoreName[] {
     const all = this.locks.runtime.engine.stores;
     const stores = store === undefined ? all : all.filter(({ name }) => name === store);
-    if (stores.length > 0) return { stores, timeout };
+    if (stores.length > 0) return stores;
     const known = all.map(({ name }) => `"${name}"`).join(', ');
     throw optionError(SHAPE.callSite, `there is no store ${show(store)}; the module has ${known}`);
   }
