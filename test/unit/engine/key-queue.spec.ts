@@ -216,6 +216,20 @@ describe('a lease that is retained for minHold', () => {
     call(options);
     expect(acquire).not.toHaveBeenCalled();
   });
+
+  it('does not shorten the retryAfter of a later cool-down once it is lost', async () => {
+    const lost = call({ minHold: '1m' });
+    await fleet.clock.advance(ROUND_TRIP);
+    await fleet.store.forceRelease('key');
+    await lost.value!.release();
+    await fleet.clock.advance(45_000);
+    const holder = call({ minHold: '1m' });
+    await fleet.clock.advance(ROUND_TRIP);
+    await holder.value!.release();
+    const refused = call({ minHold: '1m', wait: 0 });
+    await fleet.clock.advance(ROUND_TRIP);
+    expect(refused.error).toMatchObject({ code: 'LOCK_CONTENDED', retryAfter: 60 });
+  });
 });
 
 describe('a single attempt', () => {

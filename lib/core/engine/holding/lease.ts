@@ -99,10 +99,6 @@ export class Lease implements Due {
     return this.#listeners;
   }
 
-  get isLost(): boolean {
-    return this.#loss !== undefined;
-  }
-
   /** `false` where the store keeps the lock alive with a session. */
   get isRenewable(): boolean {
     return this.backend.store.renew !== undefined;

@@ -12,9 +12,9 @@ interface RetentionListener {
 export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
+  /** The retained leases that have been lost. They only await their release, and have no share of the key. */
+  readonly #lost = new Set<Lease>();
   #exclusive: Lease | undefined;
-  /** The number of retained leases that have been lost. */
-  #lost = 0;
 
   constructor(private readonly clock: Clock) {}
 
@@ -22,9 +22,9 @@ export class LocalLeases {
     return this.#leases.size === 0;
   }
 
-  /** The number of leases that have not been lost. */
+  /** The number of leases that have a share of the key. */
   get size(): number {
-    return this.#leases.size - this.#lost;
+    return this.#leases.size - this.#lost.size;
   }
 
   /** While it exists, no exclusive request or single attempt is sent, and the key counts as taken locally. */
@@ -34,7 +34,7 @@ export class LocalLeases {
 
   /** The earliest time at which `minHold` lets one of the leases go. */
   get firstMinHoldEnd(): number {
-    return Math.min(...this.toArray().map(({ minHoldEnd }) => minHoldEnd));
+    return Math.min(...this.#withShare().map(({ minHoldEnd }) => minHoldEnd));
   }
 
   toArray(): Lease[] {
@@ -43,11 +43,11 @@ export class LocalLeases {
 
   /** Returns the number of permits that this process has of a semaphore with `limit` permits. */
   permitsOf(limit: number): number {
-    return this.toArray().filter(({ mode, isLost }) => mode.limit === limit && !isLost).length;
+    return this.#withShare().filter(({ mode }) => mode.limit === limit).length;
   }
 
   hasGrantSince(time: number): boolean {
-    return this.toArray().some(({ grantedAt }) => grantedAt >= time);
+    return this.#withShare().some(({ grantedAt }) => grantedAt >= time);
   }
 
   /** Adds a lease, or keeps one that is handed off. */
@@ -62,7 +62,7 @@ export class LocalLeases {
     lease.retain(duration, {
       // The store may have kept the lease for all of `minHold`, so it stays listed, and is released at that time.
       onLost: () => {
-        this.#lost += 1;
+        this.#lost.add(lease);
         if (this.#exclusive === lease) this.#exclusive = undefined;
         onLost();
       },
@@ -78,10 +78,13 @@ export class LocalLeases {
   }
 
   remove(lease: Lease): void {
-    const retention = this.#leases.get(lease);
-    retention?.cancel();
-    if (retention !== undefined && lease.isLost) this.#lost -= 1;
+    this.#leases.get(lease)?.cancel();
     this.#leases.delete(lease);
+    this.#lost.delete(lease);
     if (this.#exclusive === lease) this.#exclusive = undefined;
+  }
+
+  #withShare(): Lease[] {
+    return this.toArray().filter((lease) => !this.#lost.has(lease));
   }
 }
