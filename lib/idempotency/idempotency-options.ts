@@ -216,11 +216,11 @@ const MODULE_RULES = {
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
-  // Counts its calls. It is among the options so that it survives a spread, even one that replaces `records`.
+  // It changes its `keyPrefix`. It is among the options so that it survives a spread, even one that replaces `records`.
   reset: rules.optional(
-    rules.check<{ readonly count: number }>(
+    rules.check<{ readonly keyPrefix: string }>(
       'the function of testIdempotency()',
-      (value) => typeof value === 'function' && 'count' in value,
+      (value) => typeof value === 'function' && 'keyPrefix' in value,
     ),
   ),
   encryption: rules.optional(

@@ -67,7 +67,7 @@ const recordKeyOf = ({ operation, key }: CallIdentity): string =>
  * A test's reset gives later calls other keys. Deleting the records would not do: a call in flight would still block
  * its key in this process, and store its record afterwards.
  */
-const keyPrefixOf = ({ reset }: IdempotencySettings): string => (reset?.count ? `<reset>:${reset.count}:` : '');
+const keyPrefixOf = ({ reset }: IdempotencySettings): string => reset?.keyPrefix ?? '';
 
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');

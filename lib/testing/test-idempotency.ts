@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import type { IdempotencyModuleOptions } from '../idempotency/idempotency-options.js';
 import { memoryRecords } from '../stores/memory/index.js';
 
@@ -23,7 +24,8 @@ export interface TestIdempotency extends IdempotencyModuleOptions {
  * ```
  */
 export function testIdempotency(): TestIdempotency {
-  const reset = (): void => void (reset.count += 1);
-  reset.count = 0;
+  // Random, because a store on a server still has the records of earlier runs and of other spec files.
+  const reset = (): void => void (reset.keyPrefix = `<reset>:${randomUUID()}:`);
+  reset.keyPrefix = '';
   return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true, reset };
 }

@@ -45,3 +45,20 @@ describe.each([
     }
   });
 });
+
+it('reset() also forgets what an earlier run of the tests has left in the store', async () => {
+  const records = memoryRecords();
+  const apps: TestingModule[] = [];
+  const results = [];
+  for (const result of ['first run', 'second run']) {
+    const idempotency = { ...testIdempotency(), records };
+    const imports = [IdempotencyModule.forRoot(idempotency)];
+    const app = await Test.createTestingModule({ imports }).setLogger(silent).compile();
+    apps.push(app);
+    idempotency.reset();
+    results.push(await app.get(IdempotencyService).run('k', {}, () => result));
+  }
+  // Not earlier, because the last application to close empties the store.
+  await Promise.all(apps.map((app) => app.close()));
+  expect(results).toEqual(['first run', 'second run']);
+});
