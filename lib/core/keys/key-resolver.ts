@@ -19,7 +19,7 @@ export interface Call {
   readonly args: readonly unknown[];
   /** Returns the request that the call serves, if any. */
   readonly request: () => unknown;
-  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no value from a request. */
+  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no request. */
   readonly isUnlocked?: () => boolean;
 }
 
