@@ -216,7 +216,8 @@ const MODULE_RULES = {
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
-  // It changes its `keyPrefix`. It is among the options so that it survives a spread, even one that replaces `records`.
+  // From testIdempotency(). A reset changes the prefix of all record keys, because after a deletion, a call in flight
+  // would still block its key and store its record. As an option, it survives a spread that replaces `records`.
   reset: rules.optional(
     rules.check<{ readonly keyPrefix: string }>(
       'the function of testIdempotency()',

@@ -63,12 +63,6 @@ export interface IdempotentCall extends CallIdentity {
 const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
-/**
- * A test's reset gives later calls other keys. Deleting the records would not do: a call in flight would still block
- * its key in this process, and store its record afterwards.
- */
-const keyPrefixOf = ({ reset }: IdempotencySettings): string => reset?.keyPrefix ?? '';
-
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
 
@@ -165,7 +159,7 @@ export class IdempotencyRuntime {
   /** Waits until the key has a completed record, or this call may run its callback. */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
-    const recordKey = keyPrefixOf(this.settings) + recordKeyOf(idempotentCall);
+    const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall);
     const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;

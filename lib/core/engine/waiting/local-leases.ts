@@ -12,7 +12,7 @@ interface RetentionListener {
 export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
-  /** The retained leases that have been lost. They only await their release, and have no share of the key. */
+  /** The retained leases that have been lost. They only await their release, and block no caller. */
   readonly #lost = new Set<Lease>();
   #exclusive: Lease | undefined;
 
@@ -22,7 +22,7 @@ export class LocalLeases {
     return this.#leases.size === 0;
   }
 
-  /** The number of leases that have a share of the key. */
+  /** The number of leases, without the retained ones that have been lost. */
   get size(): number {
     return this.#leases.size - this.#lost.size;
   }
@@ -34,7 +34,7 @@ export class LocalLeases {
 
   /** The earliest time at which `minHold` lets one of the leases go. */
   get firstMinHoldEnd(): number {
-    return Math.min(...this.#withShare().map(({ minHoldEnd }) => minHoldEnd));
+    return Math.min(...this.#active().map(({ minHoldEnd }) => minHoldEnd));
   }
 
   toArray(): Lease[] {
@@ -43,11 +43,11 @@ export class LocalLeases {
 
   /** Returns the number of permits that this process has of a semaphore with `limit` permits. */
   permitsOf(limit: number): number {
-    return this.#withShare().filter(({ mode }) => mode.limit === limit).length;
+    return this.#active().filter(({ mode }) => mode.limit === limit).length;
   }
 
   hasGrantSince(time: number): boolean {
-    return this.#withShare().some(({ grantedAt }) => grantedAt >= time);
+    return this.#active().some(({ grantedAt }) => grantedAt >= time);
   }
 
   /** Adds a lease, or keeps one that is handed off. */
@@ -84,7 +84,7 @@ export class LocalLeases {
     if (this.#exclusive === lease) this.#exclusive = undefined;
   }
 
-  #withShare(): Lease[] {
+  #active(): Lease[] {
     return this.toArray().filter((lease) => !this.#lost.has(lease));
   }
 }
