@@ -1,5 +1,6 @@
 import { Subscription, takeWhile, type Observable, type Subscriber } from 'rxjs';
 import { deferErrors } from '../../utils/deferred-errors.js';
+import { isThenable } from '../../utils/thenable.js';
 
 export interface RelayOptions {
   /**
@@ -123,8 +124,4 @@ export class Relay {
     this.#pending = undefined;
     if (pending !== undefined) this.subscriber.next(pending.value);
   }
-}
-
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
 }
