@@ -15,6 +15,7 @@ import { deferErrors } from '../utils/deferred-errors.js';
 import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
+import { isThenable } from '../utils/thenable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { CallQueue, type Call } from './call-queue.js';
 import {
@@ -209,7 +210,7 @@ export class IdempotencyRuntime {
       execute: () => execute(lockTtl),
       shouldRecord: (outcome, byDefault) => {
         try {
-          return storeIf ? storeIf(outcome) : byDefault;
+          return storeIf ? callStoreIf(storeIf, outcome) : byDefault;
         } catch (error) {
           this.logger.error(`${subject}: storeIf failed, so the default applies: ${printable(error)}`);
           return byDefault;
@@ -332,6 +333,15 @@ export class IdempotencyRuntime {
       return notReplayable(reason);
     }
   }
+}
+
+/** @throws TypeError if `storeIf` returns a promise, which would count as true */
+function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
+  const decision = storeIf(outcome);
+  if (!isThenable(decision)) return Boolean(decision);
+  // An unhandled rejection would end the process.
+  Promise.resolve(decision).catch(() => undefined);
+  throw new TypeError('it returned a promise. Make it a synchronous function that returns true or false');
 }
 
 function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {

@@ -437,6 +437,31 @@ describe('IdempotencyService', () => {
     expect(await idempotency.run('busy', () => 'later')).toBe('later');
   });
 
+  it.each<[string, () => unknown]>([
+    ['is async', async () => false],
+    ['is async and throws', () => Promise.reject(new TypeError('no data'))],
+    ['returns the promise of a library', () => ({ then: (resolve: (value: boolean) => void) => resolve(true) })],
+  ])('applies the default, and logs the fix, when storeIf %s', async (_, storeIf) => {
+    const idempotency = await service({ storeIf: storeIf as never });
+    using error = jest.spyOn(Logger.prototype, 'error');
+    await expect(idempotency.run('k', () => Promise.reject(new Error('down')))).rejects.toThrow('down');
+    expect(await idempotency.run('k', () => 'second')).toBe('second');
+    expect(await idempotency.run('k', () => 'third')).toBe('second');
+    const line = expect.stringMatching(/^run\(\), key "k": storeIf failed, .* returned a promise.* synchronous/);
+    expect(error.mock.calls).toEqual([[line], [line]]);
+  });
+
+  it.each([
+    [1, 'first'],
+    [{}, 'first'],
+    [0, 'again'],
+    [undefined, 'again'],
+  ])('takes %p from storeIf for true or false', async (value, expected) => {
+    const idempotency = await service({ storeIf: () => value as never });
+    await idempotency.run('k', () => 'first');
+    expect(await idempotency.run('k', () => 'again')).toBe(expected);
+  });
+
   it.each([
     [null, /the options are null/],
     [{ fingerprint: () => 1 }, /fingerprint is a function/],
