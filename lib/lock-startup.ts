@@ -2,7 +2,7 @@ import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
-import { logLockEvents, publishLockEvents, startupLog } from './nest/event-reporting.js';
+import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting.js';
 import { printable } from './utils/printable.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
@@ -17,7 +17,7 @@ export async function startRuntime(
     logger.warn(
       'Locking is disabled (enabled: false): calls can overlap, and every instance runs every job and becomes a leader.',
     );
-  publishLockEvents(engine.events);
+  publishEvents(engine.events, 'nestjs-distributed-lock');
   try {
     await telemetry?.attach(engine);
   } catch (error) {

@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { StoreGuarantees } from './core/contract/index.js';
 import type { Lock, LockBody } from './core/engine/holding/lock.js';
 import type { LockCall } from './core/engine/lock-request.js';
-import { checkListener, type LockEventListener, type LockEventName } from './core/engine/reporting/lock-events.js';
+import type { LockEventListener, LockEventName } from './core/engine/reporting/lock-events.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
 import { checkKey } from './core/keys/index.js';
@@ -206,7 +206,6 @@ export class LockService {
    * @throws LockOptionsError if the event is unknown, or `listener` is not a function
    */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
-    checkListener(event, listener);
     return this.runtime.engine.events.on(event, listener);
   }
 }

@@ -3,7 +3,8 @@ import { inspect } from 'node:util';
 import { Logger, type LoggerService } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { describeStore } from '../core/engine/backend/named-store.js';
-import { LOCK_EVENT_NAMES, type LockEventHub } from '../core/engine/reporting/lock-events.js';
+import type { EventHub } from '../core/engine/reporting/event-hub.js';
+import type { LockEventHub } from '../core/engine/reporting/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
@@ -122,17 +123,11 @@ function describeCause(cause: unknown): string {
 }
 
 /**
- * Returns the channel name of an event, for example `nestjs-distributed-lock:leadership-acquired` for
- * `leadershipAcquired`.
- */
-function channelOf(event: string): string {
-  return `nestjs-distributed-lock:${event.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
-}
-
-/**
  * Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's
- * `LockService`.
+ * providers. The name of a channel is `prefix` and the event in kebab case, as in
+ * `nestjs-distributed-lock:leadership-acquired`.
  */
-export function publishLockEvents(events: LockEventHub): void {
-  for (const name of LOCK_EVENT_NAMES) events.channels.set(name, channel(channelOf(name)));
+export function publishEvents<Events>({ names, channels }: EventHub<Events>, prefix: string): void {
+  for (const name of names)
+    channels.set(name, channel(`${prefix}:${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`));
 }

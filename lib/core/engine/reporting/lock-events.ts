@@ -1,6 +1,5 @@
-import { show } from '../../../utils/show.js';
 import type { StoreGuarantees } from '../../contract/index.js';
-import { LockOptionsError } from '../../errors/index.js';
+import { EventHub } from './event-hub.js';
 
 /** The fields that identify the lock of an event. */
 export interface LockEventSubject {
@@ -110,51 +109,8 @@ export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
 
 export type LockEventListener<E extends LockEventName> = (event: LockEvents[E]) => void;
 
-/** @throws LockOptionsError if the event is unknown, or the listener is not a function */
-export function checkListener(event: unknown, listener: unknown): void {
-  if (!LOCK_EVENT_NAMES.includes(event as LockEventName)) {
-    throw new LockOptionsError(`on(): there is no event ${show(event)}. Valid events: ${LOCK_EVENT_NAMES.join(', ')}.`);
-  }
-  if (typeof listener !== 'function')
-    throw new LockOptionsError(`on(): the listener is ${show(listener)}, but must be a function.`);
-}
-
-/** A `node:diagnostics_channel` channel, on which an event is published in addition to its listeners. */
-interface EventChannel {
-  readonly hasSubscribers: boolean;
-  publish(event: unknown): void;
-}
-
-/** A typed event emitter. Listener errors go to `onError`, and cannot affect a lock. */
-export class LockEventHub {
-  readonly #listeners = new Map<LockEventName, Set<(event: never) => void>>();
-  readonly channels = new Map<LockEventName, EventChannel>();
-  onError: ((error: unknown, event: LockEventName | 'tracer') => void) | undefined;
-
-  /** Subscribes to an event, and returns a function that unsubscribes. */
-  on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
-    const listeners = this.#listeners.get(event) ?? new Set();
-    this.#listeners.set(event, listeners.add(listener));
-    return () => listeners.delete(listener);
-  }
-
-  /** Returns whether an event has subscribers, so that frequent events need not be built when it has none. */
-  has(event: LockEventName): boolean {
-    return (this.#listeners.get(event)?.size ?? 0) > 0 || this.channels.get(event)?.hasSubscribers === true;
-  }
-
-  emit<E extends LockEventName>(name: E, event: LockEvents[E]): void {
-    this.channels.get(name)?.publish(event);
-    const listeners = this.#listeners.get(name) as Set<LockEventListener<E>> | undefined;
-    if (listeners === undefined) return;
-    for (const listener of listeners) {
-      try {
-        // An async listener fails by rejecting, which the catch block does not see.
-        const result = (listener as (event: LockEvents[E]) => unknown)(event);
-        if (result instanceof Promise) result.catch((error: unknown) => this.onError?.(error, name));
-      } catch (error) {
-        this.onError?.(error, name);
-      }
-    }
+export class LockEventHub extends EventHub<LockEvents> {
+  constructor() {
+    super(LOCK_EVENT_NAMES);
   }
 }

@@ -1,0 +1,59 @@
+import { show } from '../../../utils/show.js';
+import { LockOptionsError } from '../../errors/index.js';
+
+/** A `node:diagnostics_channel` channel, on which an event is published in addition to its listeners. */
+interface EventChannel {
+  readonly hasSubscribers: boolean;
+  publish(event: unknown): void;
+}
+
+type NameOf<Events> = keyof Events & string;
+
+/**
+ * A typed event emitter. Listener errors go to `onError`, and cannot affect a call.
+ *
+ * @typeParam Events the payload of each event, by name
+ */
+export class EventHub<Events> {
+  readonly #listeners = new Map<string, Set<(event: never) => unknown>>();
+  readonly channels = new Map<string, EventChannel>();
+  /** `source` is the name of the event, or `tracer`. */
+  onError: ((error: unknown, source: string) => void) | undefined;
+
+  constructor(readonly names: readonly NameOf<Events>[]) {}
+
+  /**
+   * Subscribes to an event, and returns a function that unsubscribes.
+   *
+   * @throws LockOptionsError if the event is unknown, or the listener is not a function
+   */
+  on<E extends NameOf<Events>>(event: E, listener: (event: Events[E]) => void): () => void {
+    if (!this.names.includes(event))
+      throw new LockOptionsError(`on(): there is no event ${show(event)}. Valid events: ${this.names.join(', ')}.`);
+    if (typeof listener !== 'function')
+      throw new LockOptionsError(`on(): the listener is ${show(listener)}, but must be a function.`);
+    const listeners = this.#listeners.get(event) ?? new Set();
+    this.#listeners.set(event, listeners.add(listener));
+    return () => listeners.delete(listener);
+  }
+
+  /** Returns whether an event has subscribers, so that frequent events need not be built when it has none. */
+  has(event: NameOf<Events>): boolean {
+    return (this.#listeners.get(event)?.size ?? 0) > 0 || this.channels.get(event)?.hasSubscribers === true;
+  }
+
+  emit<E extends NameOf<Events>>(name: E, event: Events[E]): void {
+    this.channels.get(name)?.publish(event);
+    const listeners = this.#listeners.get(name) as Set<(event: Events[E]) => unknown> | undefined;
+    if (listeners === undefined) return;
+    for (const listener of listeners) {
+      try {
+        // An async listener fails by rejecting, which the catch block does not see.
+        const result = listener(event);
+        if (result instanceof Promise) result.catch((error: unknown) => this.onError?.(error, name));
+      } catch (error) {
+        this.onError?.(error, name);
+      }
+    }
+  }
+}
