@@ -28,6 +28,7 @@ export const VARIANTS = [
       'e2e/http.missing-keys',
       'e2e/hung-holders',
       'e2e/idempotency.differential',
+      'e2e/idempotency.events',
       'e2e/idempotency.input',
       'e2e/idempotency.routes',
       'e2e/inspector',

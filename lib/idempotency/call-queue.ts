@@ -47,7 +47,7 @@ export interface Call {
   readonly onRetry: (request: 'acquisition' | 'renewal' | 'completion' | 'release', cause: unknown) => void;
 }
 
-type Turn =
+export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
   { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
 

@@ -95,7 +95,7 @@ export async function readHeaderKey(
     throw new BadRequestException(`The header ${name} must be one string of 1 to 255 printable characters`);
   }
   const callSite = `header('${name}')`;
-  const route = routeOf(request, context);
+  const route = routeOf(context);
   const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
   return checkLength(JSON.stringify([route, owner, value]), 'the key', callSite);
 }
@@ -111,7 +111,9 @@ function checkScope(owner: unknown, callSite: string): string {
   return checkLength(String(owner), 'the scope', callSite);
 }
 
-function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
+/** Returns the method, the declared path and the constraints of a request's route, such as `POST /orders/:id`. */
+export function routeOf(context: ExecutionContext): string {
+  const { method, route, routeOptions } = context.getArgByIndex<HttpRequest>(0);
   const constraints = routeConstraints(context.getClass(), context.getHandler());
   return [method, routeOptions?.url ?? route?.path, constraints].flat().filter(Boolean).map(String).join(' ');
 }

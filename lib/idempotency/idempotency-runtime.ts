@@ -1,13 +1,26 @@
 import { Logger } from '@nestjs/common';
+import { AsyncResource } from 'node:async_hooks';
 import type { RecordStore } from '../core/contract/index.js';
 import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
 import { describeStore, NamedStore } from '../core/engine/backend/named-store.js';
 import { openStores } from '../core/engine/backend/open-stores.js';
 import { ownerToken } from '../core/engine/backend/owner-token.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
-import { detailOf, LockShutdownError } from '../core/errors/index.js';
+import { EventHub } from '../core/engine/reporting/event-hub.js';
+import {
+  IDEMPOTENCY_EVENT_NAMES,
+  type IdempotencyEvents,
+  type IdempotencyEventSubject,
+  type OutcomeEventName,
+} from '../core/engine/reporting/idempotency-events.js';
+import {
+  detailOf,
+  IdempotencyConflictError,
+  IdempotencyMismatchError,
+  LockShutdownError,
+} from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { startupLog } from '../nest/event-reporting.js';
+import { describeCause, publishEvents, startupLog } from '../nest/event-reporting.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { attempt } from '../utils/attempt.js';
@@ -17,7 +30,7 @@ import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
 import { isThenable } from '../utils/thenable.js';
 import { throttledLog } from '../utils/throttled-log.js';
-import { CallQueue, type Call } from './call-queue.js';
+import { CallQueue, type Call, type Turn } from './call-queue.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -47,6 +60,8 @@ export interface CallIdentity {
    * none.
    */
   readonly operation?: string;
+  /** The operation for events. Unlike its name, it contains no values. */
+  readonly label?: string;
   readonly key: string;
   /** The digest that a repeated call must match. */
   readonly fingerprint: string;
@@ -64,6 +79,20 @@ export interface IdempotentCall extends CallIdentity {
 const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
+const subjectOf = ({ key, label, options }: IdempotentCall): IdempotencyEventSubject => ({
+  key,
+  store: options.store ?? DEFAULT_STORE,
+  operation: label,
+});
+
+/** Returns the outcome of a call whose wait has failed. */
+function outcomeOf(error: unknown, signal: AbortSignal | undefined): OutcomeEventName {
+  // First, because the reason of a signal can be any error.
+  if ((signal?.aborted && error === signal.reason) || error instanceof LockShutdownError) return 'cancelled';
+  if (error instanceof IdempotencyConflictError) return 'conflict';
+  return error instanceof IdempotencyMismatchError ? 'mismatch' : 'unavailable';
+}
+
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
 
@@ -72,6 +101,7 @@ const REFUSED = notReplayable('the record store did not accept its outcome, whic
 /** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
 export interface Acquisition {
   readonly kind: 'acquired';
+  /** Runs the callback, and reports the outcome of the call. */
   execute(): Promise<Execution>;
   /** Applies `storeIf`. */
   shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
@@ -100,6 +130,7 @@ class RecordBackend extends NamedStore<RecordStore> {
 /** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
 export class IdempotencyRuntime {
   readonly operations = new OperationNames();
+  readonly events = new EventHub<IdempotencyEvents>(IDEMPOTENCY_EVENT_NAMES);
   private readonly logger = new Logger('IdempotencyModule');
   private readonly reportOutage = outageReporter(this.logger);
   private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
@@ -122,6 +153,10 @@ export class IdempotencyRuntime {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
     for (const [name, records] of settings.records) this.addBackend(name, records);
+    publishEvents(this.events, 'nestjs-distributed-lock:idempotency');
+    const logError = throttledLog((line) => this.logger.error(printable(line)));
+    this.events.onError = (error, event) =>
+      logError(event, () => `A listener of the idempotency event "${event}" failed: ${describeCause(error)}`);
   }
 
   /**
@@ -131,9 +166,26 @@ export class IdempotencyRuntime {
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
     const found = await this.acquire(call);
-    if (found.kind !== 'acquired') return replay(call.key, found, call.options);
+    if (found.kind !== 'acquired') return this.replay(call, found);
     const execution = await found.execute();
     return deferErrors(resultOf(execution), this.settle(call, found, execution, deliver));
+  }
+
+  /** Returns the stored result or throws the stored exception, and reports the outcome of the call. */
+  async replay(call: IdempotentCall, stored: StoredOutcome): Promise<unknown> {
+    try {
+      const result = await replay(call.key, stored, call.options);
+      this.report('replayed', call);
+      return result;
+    } catch (error) {
+      this.report(stored.kind === 'exception' ? 'replayed' : 'notReplayable', call);
+      throw error;
+    }
+  }
+
+  /** Emits the outcome of a call. Each call must report exactly one. */
+  report(outcome: OutcomeEventName, call: IdempotentCall): void {
+    this.events.emit(outcome, subjectOf(call));
   }
 
   /** Records an execution or frees its key, and returns what the caller receives. */
@@ -157,7 +209,10 @@ export class IdempotencyRuntime {
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
-  /** Waits until the key has a completed record, or this call may run its callback. */
+  /**
+   * Waits until the key has a completed record, or this call may run its callback. Reports the outcome of the call only
+   * if that wait fails.
+   */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall);
@@ -184,17 +239,28 @@ export class IdempotencyRuntime {
             `which will be retried: ${detailOf(cause)}`,
         ),
     };
-    // The factory or the hook of a provider can call before the module's own onModuleInit().
-    if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
-    call.signal?.throwIfAborted();
-    if (this.closing.signal.aborted) throw new LockShutdownError(key);
-
-    const turn = await this.queueFor(backend, recordKey).join(call);
+    let turn: Turn;
+    try {
+      // The factory or the hook of a provider can call before the module's own onModuleInit().
+      if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
+      call.signal?.throwIfAborted();
+      if (this.closing.signal.aborted) throw new LockShutdownError(key);
+      turn = await this.queueFor(backend, recordKey).join(call);
+    } catch (error) {
+      this.report(outcomeOf(error, call.signal), idempotentCall);
+      throw error;
+    }
     if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, subject);
 
-    const lease = new RecordLease(this.settings.clock, records, recordKey, call, () => {
-      this.leases.delete(lease);
-      turn.end();
+    // A renewal or a shutdown does not run in the async context of the call.
+    const caller = new AsyncResource('IdempotentCall');
+    const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
+      onPossibleDuplicate: (reason) =>
+        caller.runInAsyncScope(() => this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason })),
+      onEnd: () => {
+        this.leases.delete(lease);
+        turn.end();
+      },
     });
     this.leases.add(lease);
     const storeFailure = (): string =>
@@ -207,7 +273,11 @@ export class IdempotencyRuntime {
     };
     return {
       kind: 'acquired',
-      execute: () => execute(lockTtl),
+      execute: async () => {
+        const execution = await execute(lockTtl);
+        this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
+        return execution;
+      },
       shouldRecord: (outcome, byDefault) => {
         try {
           return storeIf ? callStoreIf(storeIf, outcome) : byDefault;
@@ -270,7 +340,7 @@ export class IdempotencyRuntime {
     this.closing.abort(new LockShutdownError());
     this.gracePeriod?.end();
     for (const waiter of this.waiters()) waiter.interrupt?.();
-    for (const lease of this.leases) lease.end();
+    for (const lease of this.leases) lease.close();
     await this.cleaner.close();
     await Promise.all([...this.backends.values()].map((backend) => backend.close()));
   }

@@ -1,4 +1,5 @@
 import { Inject, Injectable } from '@nestjs/common';
+import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
 import { fingerprintOf } from './fingerprint.js';
@@ -37,5 +38,17 @@ export class IdempotencyService {
     checkKey(key, callSite);
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
     return this.runtime.run({ key, fingerprint, options: given, callSite, execute: () => execute(run) });
+  }
+
+  /**
+   * Subscribes to an event of `run()` and of all `@Idempotent()` methods in this application. An error thrown by the
+   * listener is logged, and does not affect the call.
+   *
+   * @returns a function that unsubscribes
+   * @throws LockOptionsError if the event is unknown, or `listener` is not a function
+   * @experimental It can change in any release.
+   */
+  on<E extends IdempotencyEventName>(event: E, listener: IdempotencyEventListener<E>): () => void {
+    return this.runtime.events.on(event, listener);
   }
 }

@@ -1,4 +1,10 @@
 export type { RecordStore } from '../core/contract/index.js';
+export type {
+  IdempotencyEventListener,
+  IdempotencyEventName,
+  IdempotencyEvents,
+  IdempotencyEventSubject,
+} from '../core/engine/reporting/idempotency-events.js';
 export {
   IdempotencyConflictError,
   IdempotencyMismatchError,

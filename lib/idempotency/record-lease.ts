@@ -1,5 +1,6 @@
 import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
+import type { DuplicateReason } from '../core/engine/reporting/idempotency-events.js';
 import { backoff } from '../utils/backoff.js';
 import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
@@ -24,10 +25,20 @@ interface Completion {
   readonly retain: number;
 }
 
+interface LeaseListener {
+  /** Called at most once, as soon as it is known that another call may run the callback too. */
+  onPossibleDuplicate(reason: DuplicateReason): void;
+  /** Called when the lease no longer holds its key, and possibly again later. */
+  onEnd(): void;
+}
+
 /** The in-flight record of one call. It is renewed until it is completed or released. */
 export class RecordLease implements Activity {
   #renewal: Timer | undefined;
+  /** Whether the call has begun to complete or release its record. */
+  #isSettling = false;
   #ended = false;
+  #hasReportedDuplicate = false;
   /** The contents whose write has failed with an error. It may have succeeded on the server. */
   readonly #unconfirmed = new Set<unknown>();
   /** Whether the lease is known to have expired or been deleted, so that another call may have run too. */
@@ -40,7 +51,7 @@ export class RecordLease implements Activity {
     private readonly records: RecordStore,
     private readonly key: string,
     readonly call: Call,
-    private readonly onEnd: () => void,
+    private readonly listener: LeaseListener,
   ) {
     this.#renewAfter(call.lockTtl / 3);
   }
@@ -60,6 +71,7 @@ export class RecordLease implements Activity {
    * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
    */
   async complete(completion: Completion): Promise<string | undefined> {
+    this.#isSettling = true;
     const { lockTtl, wait } = this.call;
     const write = (content: string) =>
       this.#tryComplete(content, completion.retain).catch((error: unknown) => this.#onFailure('completion', error));
@@ -80,8 +92,10 @@ export class RecordLease implements Activity {
       }
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
       if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
-        this.end();
-        return recorded === TAKEN_OVER ? undefined : recorded;
+        this.#end();
+        if (typeof recorded === 'string') return recorded;
+        this.#reportDuplicate('notRecorded');
+        return undefined;
       }
       await sleep(this.clock, backoff(retries, COMPLETE_BACKOFF));
     }
@@ -89,20 +103,27 @@ export class RecordLease implements Activity {
 
   /** Frees the key for the next call. If the store is unavailable, that is retried in the background. */
   async release(): Promise<void> {
+    this.#isSettling = true;
     try {
-      this.lost = !(await this.records.release(this.key, this.call.owner));
+      if (!(await this.records.release(this.key, this.call.owner))) this.#onLost();
     } catch (error) {
       this.#onFailure('release', error);
       this.call.abandon();
     }
-    this.end();
+    this.#end();
+  }
+
+  /** Leaves the lease to expire, because its store closes. Its callback may still be running. */
+  close(): void {
+    this.#end();
+    this.#reportDuplicate('leaseLost');
   }
 
   /** Stops renewals and retries. */
-  end(): void {
+  #end(): void {
     this.#ended = true;
     this.#renewal?.cancel();
-    this.onEnd();
+    this.listener.onEnd();
   }
 
   async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
@@ -117,7 +138,7 @@ export class RecordLease implements Activity {
     // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,
     // because another run can have the same result.
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
-    this.lost ||= found.state !== 'completed' || !this.#unconfirmed.has(found.response);
+    if (found.state !== 'completed' || !this.#unconfirmed.has(found.response)) this.#onLost();
     if (found.state === 'acquired') return (await complete()) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
     return found.fingerprint === fingerprint ? (found.response as string) : undefined;
@@ -143,11 +164,28 @@ export class RecordLease implements Activity {
     this.#renewal = this.clock.after(delay, () => {
       // Scheduled first, so that a request without a reply does not delay the next one.
       this.#renewAfter(lockTtl / 3);
-      this.records.extend(this.key, owner, lockTtl).catch((error: unknown) => {
-        this.#onFailure('renewal', error);
-        this.#renewAfter(lockTtl / 20);
-      });
+      this.records.extend(this.key, owner, lockTtl).then(
+        (isRenewed) => {
+          // A renewal also finds no lease if the call's own completion or release has overtaken it.
+          if (!isRenewed && !this.#isSettling) this.#onLost();
+        },
+        (error: unknown) => {
+          this.#onFailure('renewal', error);
+          this.#renewAfter(lockTtl / 20);
+        },
+      );
     });
+  }
+
+  #onLost(): void {
+    this.lost = true;
+    this.#reportDuplicate('leaseLost');
+  }
+
+  #reportDuplicate(reason: DuplicateReason): void {
+    if (this.#hasReportedDuplicate) return;
+    this.#hasReportedDuplicate = true;
+    this.listener.onPossibleDuplicate(reason);
   }
 
   #onFailure(request: 'renewal' | 'completion' | 'release', error: unknown): undefined {

@@ -12,7 +12,6 @@ import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempote
 import {
   execute,
   notReplayable,
-  replay,
   resultOf,
   unwrap,
   type Execution,
@@ -89,7 +88,10 @@ export async function runRequest(
     const previous = await earlier?.catch(() => undefined);
     // An interceptor that retries after it has received the result has failed, and may have rolled the work back.
     const failedLater = previous?.delivered && previous.giveUp;
-    if (previous?.execution.state === 'completed' && !failedLater) return previous;
+    if (previous?.execution.state === 'completed' && !failedLater) {
+      runtime.report('replayed', call);
+      return previous;
+    }
     await previous?.giveUp?.();
     return replayOrExecute(runtime, call, request, response);
   };
@@ -109,17 +111,20 @@ async function replayOrExecute(
   const isRequestBodyDiscarded = watchRequestBody(request.context);
   const found = await runtime.acquire(call);
   if (found.kind === 'response') {
+    runtime.report('replayed', call);
     replaceResponse(response, found);
     throw new IdempotentReplay(found.status);
   }
-  if (found.kind !== 'acquired') return { execution: await execute(() => replay(call.key, found, call.options)) };
+  if (found.kind !== 'acquired') return { execution: await execute(() => runtime.replay(call, found)) };
   // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
   if (request.state !== 'active' || hasSentError(request.context)) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
+    runtime.report('cancelled', call);
     await found.release();
     throw new RequestAbandoned();
   }
   if (isRequestBodyDiscarded()) {
+    runtime.report('cancelled', call);
     await found.release();
     throw abandonForDiscardedBody(runtime, request.context);
   }

@@ -117,7 +117,7 @@ function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
     : 'Its locks may be lost in a failover of the servers.';
 }
 
-function describeCause(cause: unknown): string {
+export function describeCause(cause: unknown): string {
   if (cause === undefined) return 'no response in time';
   return cause instanceof Error ? detailOf(cause) : inspect(cause);
 }

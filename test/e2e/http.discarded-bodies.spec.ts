@@ -19,10 +19,11 @@ import { connect, constants } from 'node:http2';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { from, mergeMap, race, throwError } from 'rxjs';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { watchEvents } from '../support/idempotency-events.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
 import { Gate, nextTurn, until } from '../support/time.js';
@@ -211,6 +212,15 @@ describe.each(platforms)('on %s', (name, { adapter }) => {
       await free();
       expect(await answer).toEqual(UPLOADED);
     });
+  });
+
+  it('an idempotent route reports a call that it has not started as cancelled', async () => {
+    const events = watchEvents(app.get(IdempotencyService));
+    const { leave, free } = await queue('idempotent', `read-${(requests += 1)}`, UPLOAD);
+    await leave();
+    await free();
+    await nextTurn();
+    expect(events).toEqual(['executed', 'cancelled']);
   });
 
   it.each([

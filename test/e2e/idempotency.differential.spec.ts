@@ -42,10 +42,17 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { defer, from, map, NEVER, of, race, retry, switchMap, timeout, type Observable } from 'rxjs';
 import { LockFencedError } from '../../lib/fencing/index.js';
-import { header, IdempotencyModule, Idempotent, type IdempotentOptions } from '../../lib/idempotency/index.js';
+import {
+  header,
+  IdempotencyModule,
+  IdempotencyService,
+  Idempotent,
+  type IdempotentOptions,
+} from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, WithoutOverlapping, type LockError } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { watchEvents } from '../support/idempotency-events.js';
 import { http1Platforms } from '../support/nest/platforms.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
@@ -521,14 +528,18 @@ describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
 
   it('lets an interceptor retry a failed handler', async () => {
     const post = client(PATHS.retried);
+    const events = watchEvents(apps[0]!.get(IdempotencyService));
     expect([await post(0), await post(1), effects]).toMatchObject([PAID, PAID, 2]);
+    expect(events).toEqual(['executed', 'executed']);
   });
 
   it.each(Object.entries(RETRIED_TIMEOUTS))(
     'gives a retry %s the decorator the result of the running body',
     async (_, path) => {
       const post = client(path);
+      const events = watchEvents(apps[0]!.get(IdempotencyService));
       expect([await post(0), await post(1), effects]).toMatchObject([PAID, PAID, 1]);
+      expect(events).toEqual(['executed', 'replayed']);
     },
   );
 

@@ -8,9 +8,10 @@ import { MessagePattern, Payload, Transport } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { QueueEvents, type Job, type Queue } from 'bullmq';
 import { firstValueFrom } from 'rxjs';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { watchEvents } from '../support/idempotency-events.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
@@ -19,6 +20,7 @@ import { clientOf } from '../support/nest/rpc-client.js';
 
 const closing: (() => unknown)[] = [];
 let runs = 0;
+let reported: string[];
 
 afterEach(async () => {
   for (const close of closing.splice(0)) await close();
@@ -31,7 +33,9 @@ async function compile(
 ): Promise<TestingModule> {
   const idempotency = IdempotencyModule.forRoot({ records: memoryRecords() });
   const module = Test.createTestingModule({ imports: [idempotency, lockModule(), ...imports], ...types });
-  return module.setLogger(silent).compile();
+  const compiled = await module.setLogger(silent).compile();
+  reported = watchEvents(compiled.get(IdempotencyService));
+  return compiled;
 }
 
 @Injectable()
@@ -49,6 +53,7 @@ it('handles an event once', async () => {
   const events = app.get(EventEmitter2);
   await Promise.all([1, 1, 1, 2].map((id) => events.emitAsync('paid', { id })));
   expect(runs).toBe(2);
+  expect(reported.sort()).toEqual(['executed', 'executed', 'replayed', 'replayed']);
 });
 
 @Controller()
@@ -77,6 +82,7 @@ it('replays the first reply to a repeated message', async () => {
     { id: 7, runs: 1 },
     { id: 8, runs: 2 },
   ]);
+  expect(reported).toEqual(['executed', 'replayed', 'executed']);
 });
 
 @Resolver()
@@ -105,6 +111,7 @@ it('replays the first result to a repeated mutation', async () => {
     return ((await response.json()) as { data: { pay: number } }).data.pay;
   };
   expect([await pay(1), await pay(1), await pay(2)]).toEqual([11, 11, 22]);
+  expect(reported).toEqual(['executed', 'replayed', 'executed']);
 });
 
 @Processor('payments')

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { readFileSync } from 'node:fs';
+import { IDEMPOTENCY_EVENT_NAMES } from '../../../lib/core/engine/reporting/idempotency-events.js';
 import { LOCK_EVENT_NAMES } from '../../../lib/core/engine/reporting/lock-events.js';
 import { ATTRIBUTE } from '../../../lib/integrations/opentelemetry/attributes.js';
 import { LOCK_METRICS } from '../../../lib/integrations/opentelemetry/lock-metrics.js';
@@ -23,7 +24,7 @@ it('shows the metrics that the code has (npm run docs writes them)', () => {
 });
 
 it('names every event and every attribute', () => {
-  for (const name of LOCK_EVENT_NAMES) expect(docs).toContain(`\`${name}\``);
+  for (const name of [...LOCK_EVENT_NAMES, ...IDEMPOTENCY_EVENT_NAMES]) expect(docs).toContain(`\`${name}\``);
   for (const name of Object.values(ATTRIBUTE)) expect(docs).toContain(name);
 });
 
