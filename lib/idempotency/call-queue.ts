@@ -38,6 +38,8 @@ export interface Call {
   readonly lockTtl: number;
   /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
   readonly wait: number;
+  /** How long the call may keep its key, in milliseconds. */
+  readonly maxHold: number;
   /** How many calls may queue behind the first one. */
   readonly maxWaiters: number;
   readonly signal?: AbortSignal | undefined;

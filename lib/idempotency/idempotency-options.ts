@@ -38,6 +38,13 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    */
   readonly lockTtl?: Duration;
   /**
+   * The maximum time that a call keeps its key, so that a hung callback cannot block it indefinitely. The callback is
+   * not interrupted, so **a repeated call can then run it a second time**. A late result is still returned to its
+   * caller, but is not recorded if a repeat has taken the key over.
+   * @default Infinity
+   */
+  readonly maxHold?: Duration;
+  /**
    * How long to wait for a call in flight, or for a store that is busy or unavailable, before failing with
    * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. The default exceeds `lockTtl`, so
    * that a repeated call outlasts the lease of a crashed process.
@@ -85,7 +92,7 @@ export interface IdempotencyEncryption {
 
 export interface IdempotencyModuleOptions extends Pick<
   IdempotencyOptions,
-  'retain' | 'lockTtl' | 'wait' | 'maxWaiters' | 'storeIf'
+  'retain' | 'lockTtl' | 'maxHold' | 'wait' | 'maxWaiters' | 'storeIf'
 > {
   /**
    * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
@@ -156,6 +163,7 @@ const SHARED_RULES = {
   retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
   // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
   lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
+  maxHold: rules.withDefault(Infinity, rules.duration({ min: 1, infinite: true })),
   wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
   // Limited, unlike that of locks: a client chooses how often it repeats a request, and each waiter keeps its payload.
   maxWaiters: rules.withDefault(100, rules.limit),

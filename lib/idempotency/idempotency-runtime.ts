@@ -71,8 +71,15 @@ export interface IdempotentCall extends CallIdentity {
   readonly options: IdempotencyOptions;
   /** The call site that error messages name: `run()`, or the decorator and its method. */
   readonly callSite: string;
-  /** Runs the callback. It receives the lease time in ms, with the module's default applied. */
-  readonly execute: (lockTtl: number) => Promise<Execution>;
+  /** Runs the callback. */
+  readonly execute: (lease: LeaseState) => Promise<Execution>;
+}
+
+/** What a running call knows of its lease. */
+export interface LeaseState {
+  /** The lease time in ms, with the module's default applied. */
+  readonly ttl: number;
+  readonly isHeld: () => boolean;
 }
 
 /** No key of `run()` can start like that of an operation, because `checkKey()` takes the prefix for a placeholder. */
@@ -218,7 +225,7 @@ export class IdempotencyRuntime {
     const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall);
     const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
-    const { lockTtl, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
+    const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
     const records = backend.store;
     const owner = ownerToken();
@@ -227,6 +234,7 @@ export class IdempotencyRuntime {
       owner,
       fingerprint,
       lockTtl,
+      maxHold,
       wait,
       maxWaiters,
       signal: options.signal,
@@ -256,7 +264,13 @@ export class IdempotencyRuntime {
     const caller = new AsyncResource('IdempotentCall');
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
       onPossibleDuplicate: (reason) =>
-        caller.runInAsyncScope(() => this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason })),
+        caller.runInAsyncScope(() => {
+          if (reason === 'maxHold')
+            this.logger.warn(
+              `${subject}: the call has not ended within maxHold (${maxHold} ms), so its key is free, and a repeated call may run too.`,
+            );
+          this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
+        }),
       onEnd: () => {
         this.leases.delete(lease);
         turn.end();
@@ -274,7 +288,7 @@ export class IdempotencyRuntime {
     return {
       kind: 'acquired',
       execute: async () => {
-        const execution = await execute(lockTtl);
+        const execution = await execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked });
         this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
         return execution;
       },
@@ -288,6 +302,9 @@ export class IdempotencyRuntime {
       },
       encode: (outcome) => this.encode(outcome, recordKey, subject),
       record: async (content) => {
+        // A shutdown does not wait for a call after maxHold, but does for the record of its late result.
+        if (this.closing.signal.aborted) lease.close();
+        else this.leases.add(lease);
         const substitute = this.codec.encode(REFUSED, recordKey);
         const recorded = await lease.complete({ content, substitute, retain });
         warnIfLost();

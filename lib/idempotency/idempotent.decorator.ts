@@ -37,6 +37,7 @@ import {
   type CallIdentity,
   type IdempotencyRuntime,
   type IdempotentCall,
+  type LeaseState,
 } from './idempotency-runtime.js';
 import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
 import { execute, type Execution } from './outcome.js';
@@ -203,15 +204,15 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       // An Observable has its effect on subscription, which must happen under the lease.
       return isObservableInstance(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
     };
-    const watchedBody = (ttl: number): Promise<unknown> =>
+    const watchedBody = (lease: LeaseState): Promise<unknown> =>
       current
-        ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ttl }, body)
+        ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ...lease }, body)
         : body();
     const call: IdempotentCall = {
       ...identity,
       options,
       callSite,
-      execute: (lockTtl) => execute(() => watchedBody(lockTtl), probe),
+      execute: (lease) => execute(() => watchedBody(lease), probe),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
@@ -229,7 +230,7 @@ function unlessFailed(call: IdempotentCall, request: CurrentRequest): Idempotent
   const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
   return {
     ...call,
-    execute: (lockTtl) => (request.outcome === 'error' ? Promise.resolve(skipped()) : call.execute(lockTtl)),
+    execute: (lease) => (request.outcome === 'error' ? Promise.resolve(skipped()) : call.execute(lease)),
   };
 }
 

@@ -32,9 +32,10 @@ interface LeaseListener {
   onEnd(): void;
 }
 
-/** The in-flight record of one call. It is renewed until it is completed or released. */
+/** The in-flight record of one call. It is renewed until it is completed or released, or `maxHold` revokes it. */
 export class RecordLease implements Activity {
   #renewal: Timer | undefined;
+  readonly #maxHoldTimer: Timer | undefined;
   /** Whether the call has begun to complete or release its record. */
   #isSettling = false;
   #ended = false;
@@ -43,6 +44,8 @@ export class RecordLease implements Activity {
   readonly #unconfirmed = new Set<unknown>();
   /** Whether the lease is known to have expired or been deleted, so that another call may have run too. */
   lost = false;
+  /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
+  isRevoked = false;
   /** The error of the last request that has failed. */
   failure: unknown;
 
@@ -54,6 +57,7 @@ export class RecordLease implements Activity {
     private readonly listener: LeaseListener,
   ) {
     this.#renewAfter(call.lockTtl / 3);
+    if (call.maxHold !== Infinity) this.#maxHoldTimer = clock.after(call.maxHold, () => this.#revoke());
   }
 
   get description(): string {
@@ -105,7 +109,7 @@ export class RecordLease implements Activity {
   async release(): Promise<void> {
     this.#isSettling = true;
     try {
-      if (!(await this.records.release(this.key, this.call.owner))) this.#onLost();
+      if (!this.isRevoked && !(await this.records.release(this.key, this.call.owner))) this.#onLost();
     } catch (error) {
       this.#onFailure('release', error);
       this.call.abandon();
@@ -123,7 +127,19 @@ export class RecordLease implements Activity {
   #end(): void {
     this.#ended = true;
     this.#renewal?.cancel();
+    this.#maxHoldTimer?.cancel();
     this.listener.onEnd();
+  }
+
+  /** Frees the key without waiting for the callback, which may hang. */
+  #revoke(): void {
+    // The outcome is known, so freeing the key could only cause a second run.
+    if (this.#isSettling) return;
+    this.isRevoked = true;
+    this.#renewal?.cancel();
+    this.call.abandon();
+    this.listener.onEnd();
+    this.#reportDuplicate('maxHold');
   }
 
   async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
@@ -158,7 +174,7 @@ export class RecordLease implements Activity {
   }
 
   #renewAfter(delay: number): void {
-    if (this.#ended) return;
+    if (this.#ended || this.isRevoked) return;
     const { owner, lockTtl } = this.call;
     this.#renewal?.cancel();
     this.#renewal = this.clock.after(delay, () => {
@@ -178,6 +194,7 @@ export class RecordLease implements Activity {
   }
 
   #onLost(): void {
+    if (this.isRevoked) return;
     this.lost = true;
     this.#reportDuplicate('leaseLost');
   }

@@ -110,6 +110,12 @@ class Orders {
     return gate.pass();
   }
 
+  @Get('limited-idempotent')
+  @Idempotent('refund:7', { maxHold: TTL / 2 })
+  limitedIdempotent(): Promise<void> {
+    return gate.pass();
+  }
+
   @Get('background')
   @UseInterceptors(LockInterceptor)
   background(): void {
@@ -153,7 +159,7 @@ afterEach(async () => {
 });
 
 const warningOf = (path: string) =>
-  expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* put a timeout inside`));
+  expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* put a timeout inside.* maxHold`));
 
 describe.each(http1Platforms)('on %s', (_, platform) => {
   describe.each(['locked', 'observable', 'idempotent', 'service', 'intercepted'])('the work of /%s', (path) => {
@@ -220,6 +226,26 @@ describe.each(http1Platforms)('on %s', (_, platform) => {
     await answer;
     await clock.advance(10 * TTL);
     expect(warnings).toEqual([]);
+  });
+
+  it('reports only the end of maxHold for an idempotent route, whose repeat then runs', async () => {
+    const { clock, warnings, get } = await start(platform, [timeout]);
+    const { answer } = get('limited-idempotent');
+    await gate.reached;
+    timeouts.next();
+    await answer;
+    await clock.advance(10 * TTL);
+    expect(warnings).toEqual([expect.stringContaining('has not ended within maxHold (5000 ms)')]);
+    const hung = gate;
+    (gate = new Gate()).open();
+    expect((await get('limited-idempotent').answer).status).toBe(200);
+    // On its own, this late end would be recorded as not replayable.
+    hung.open();
+    await nextTurn();
+    expect(await get('limited-idempotent').answer).toMatchObject({
+      status: 200,
+      headers: { 'idempotent-replayed': 'true' },
+    });
   });
 
   describe('logs one failure of many waiters', () => {

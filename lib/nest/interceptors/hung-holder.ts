@@ -32,7 +32,8 @@ export async function warnIfHung<T>(holder: Holder, work: () => T | Promise<T>):
     if (isHeld?.() === false) return;
     const line =
       `${callSite} still holds "${key}", although its request to ${nameOf(request.context)} ended over ${ttl} ms ago. ` +
-      'The key stays locked until the method ends. If the method can hang, put a timeout inside it: an interceptor cannot stop it.';
+      'The key stays locked until the method ends. If the method can hang, put a timeout inside it: an interceptor cannot stop it. ' +
+      'Or limit the time with maxHold, after which another call can run beside it.';
     logger.warn(printable(line));
   };
   const next = () => (hasLostCaller(request) ? clock.after(ttl, warn) : clock.after(ttl / POLLS_PER_LEASE, poll));

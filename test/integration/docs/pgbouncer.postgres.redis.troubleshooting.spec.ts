@@ -42,7 +42,7 @@ import { examples, outputPattern } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from '../../support/nest/application.js';
-import { block, Gate, until } from '../../support/time.js';
+import { block, elapse, Gate, until } from '../../support/time.js';
 
 const HOLDER = 'web-1:4711';
 const KEY = 'order:7';
@@ -292,6 +292,13 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     async () => {
       const send = await startRefunds();
       for (const timestamp of [1, 2]) await send('/refunds', { timestamp });
+    },
+  ],
+  [
+    /has not ended within maxHold/,
+    async () => {
+      const app = await start({ imports: [IdempotencyModule.forRoot({ records: memoryRecords() })] });
+      await app.get(IdempotencyService).run('refund:7', { maxHold: 1 }, () => elapse(50));
     },
   ],
   [

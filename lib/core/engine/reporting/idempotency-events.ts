@@ -39,10 +39,10 @@ export interface IdempotencyEvents {
   /** The operation may run twice for this key. A call reports that at most once, in addition to its outcome. */
   possibleDuplicate: IdempotencyEventSubject & {
     /**
-     * `leaseLost`: the lease expired or was deleted, or the application closed during the call. `notRecorded`: the
-     * record could not be stored.
+     * `leaseLost`: the lease expired or was deleted, or the application closed during the call. `maxHold`: that
+     * limit has freed the key. `notRecorded`: the record could not be stored.
      */
-    readonly reason: 'leaseLost' | 'notRecorded';
+    readonly reason: 'leaseLost' | 'maxHold' | 'notRecorded';
   };
 }
 
