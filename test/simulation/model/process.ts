@@ -8,6 +8,7 @@ import {
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
 } from '../../../lib/idempotency/idempotency-runtime.js';
+import { IdempotencyService } from '../../../lib/idempotency/idempotency.service.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
@@ -52,8 +53,9 @@ export class Process {
     return this.host.now() + this.clockOffset;
   }
 
-  enableIdempotency(options: IdempotencyModuleOptions): void {
+  enableIdempotency(options: IdempotencyModuleOptions): IdempotencyService {
     this.#idempotency = new IdempotencyRuntime(readModuleOptions({ ...options, clock: this.host }));
+    return new IdempotencyService(this.#idempotency);
   }
 
   /** Gives an object with decorated methods what Nest would inject. */

@@ -1,5 +1,6 @@
 import { ConflictException, Logger } from '@nestjs/common';
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { IDEMPOTENCY_EVENT_NAMES } from '../../../../lib/core/engine/reporting/idempotency-events.js';
 import { Idempotent } from '../../../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../../../lib/index.js';
 import { LockScope } from '../../../../lib/nest/interceptors/lock-scope.js';
@@ -7,7 +8,7 @@ import { memoryRecords } from '../../../../lib/stores/memory/index.js';
 import { recordClient } from '../../model/record-client.js';
 import { findViolation, type Workload } from '../workload.js';
 import { INVARIANTS, type Call, type History } from './invariants.js';
-import { KEYS, MAX_SIZE, plans, type PlannedCall } from './plan.js';
+import { KEYS, LOCK_KEY, MAX_SIZE, plans, type PlannedCall } from './plan.js';
 
 /** After all faults have ended and all abandoned leases have expired. */
 const LAST_CALL_AT_MS = 45_000;
@@ -32,6 +33,8 @@ export const idempotencyWorkloads = plans.map(({ lockTtl, calls: planned }): Wor
     at: LAST_CALL_AT_MS,
     duration: 0,
     wait: 0,
+    maxHold: Infinity,
+    fingerprint: 'usual',
     lock: 'none',
     outcome: 'data',
     commit: 'none',
@@ -40,6 +43,9 @@ export const idempotencyWorkloads = plans.map(({ lockTtl, calls: planned }): Wor
     ...call,
     name: `call ${index}`,
     started: false,
+    outcomes: [],
+    duplicates: [],
+    times: { called: Infinity, bodyEnded: Infinity, ended: Infinity },
   }));
   const history: History = { world, lockTtl, calls, runs: [], recorded: [] };
   connect(history);
@@ -47,7 +53,7 @@ export const idempotencyWorkloads = plans.map(({ lockTtl, calls: planned }): Wor
   return { afterStep: () => undefined, atEnd: () => findViolation(INVARIANTS, history) };
 });
 
-/** Connects all processes to one record store, and notes which calls complete a record in it. */
+/** Connects all processes to one record store, and notes the records and the events of each call. */
 function connect({ world, lockTtl, recorded }: History): void {
   const server = memoryRecords({ clock: world.process(0).host });
   const callsByOwner = new Map<string, Call>();
@@ -66,12 +72,20 @@ function connect({ world, lockTtl, recorded }: History): void {
         return client.complete(key, owner, ...rest);
       },
     };
-    process.enableIdempotency({ records, lockTtl, maxSize: MAX_SIZE });
+    const idempotency = process.enableIdempotency({ records, lockTtl, maxSize: MAX_SIZE });
+    for (const name of IDEMPOTENCY_EVENT_NAMES) {
+      idempotency.on(name, (event) => {
+        const call = currentCall.getStore()!;
+        process.host.log(`${call.name} reports ${name}${'reason' in event ? `: ${event.reason}` : ''}`);
+        if ('reason' in event) call.duplicates.push({ reason: event.reason, at: process.host.now() });
+        else call.outcomes.push(name);
+      });
+    }
   }
 }
 
 async function perform({ world, runs }: History, call: Call): Promise<void> {
-  const { name, key, lock, wait, outcome, commit } = call;
+  const { name, key, lock, wait, maxHold, fingerprint, outcome, commit, times } = call;
   const process = world.process(call.process);
   const { host } = process;
   class Service {
@@ -80,18 +94,25 @@ async function perform({ world, runs }: History, call: Call): Promise<void> {
       call.started = true;
       runs.push(call);
       await host.sleep(call.duration);
+      times.bodyEnded = host.now();
       return OUTCOMES[outcome](name);
     }
   }
-  const decorators: MethodDecorator[] = [Idempotent(() => key, { name: 'run', shared: true, wait })];
+  const decorators: MethodDecorator[] = [
+    Idempotent(() => key, { name: 'run', shared: true, wait, maxHold, fingerprint: () => fingerprint }),
+  ];
   if (lock !== 'none') {
     const onContended = lock === 'conflict' ? () => Promise.reject(new ConflictException()) : lock;
-    decorators.push(DistributedLock(() => 'shared', { ttl: 3_000, wait: 100, onContended }) as MethodDecorator);
+    decorators.push(DistributedLock(() => LOCK_KEY, { ttl: 3_000, wait: 100, onContended }) as MethodDecorator);
   }
   const descriptor = Object.getOwnPropertyDescriptor(Service.prototype, 'run');
   Object.defineProperty(Service.prototype, 'run', Reflect.decorate(decorators, Service.prototype, 'run', descriptor));
 
-  const run = () => process.inject(new Service()).run();
+  const run = async (): Promise<unknown> => {
+    const result = process.inject(new Service()).run();
+    [call.settled] = await Promise.allSettled([result]);
+    return result;
+  };
   const runAsHandler = async (): Promise<unknown> => {
     const scope = LockScope.around(Reflect.get(Service.prototype, 'run'));
     let hasCommitted = false;
@@ -107,9 +128,11 @@ async function perform({ world, runs }: History, call: Call): Promise<void> {
   };
 
   await host.sleep(call.at);
-  host.log(`${name} ${JSON.stringify({ key, lock, wait, outcome, commit })}`);
+  host.log(`${name} ${JSON.stringify({ key, lock, wait, maxHold, fingerprint, outcome, commit })}`);
+  times.called = host.now();
   call.received = await (commit === 'none' ? run() : runAsHandler()).catch((error: unknown) =>
     isLockError(error) ? error.code : (error as Error).message,
   );
+  times.ended = host.now();
   host.log(`${name} receives ${String(call.received).slice(0, 40)}`);
 }

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { processIndexes } from '../../environment.js';
 
 export const KEYS = ['a', 'b', 'c'] as const;
+export const LOCK_KEY = 'shared';
 export const MAX_SIZE = 500;
 
 export interface PlannedCall {
@@ -10,6 +11,8 @@ export interface PlannedCall {
   readonly at: number;
   readonly duration: number;
   readonly wait: number;
+  readonly maxHold: number;
+  readonly fingerprint: string;
   /** What a lock below `@Idempotent()`, shared by all keys, does when it is contended. */
   readonly lock: 'none' | 'throw' | 'skip' | 'conflict';
   readonly outcome: 'data' | 'instance' | 'oversized' | 'refusal' | 'error';
@@ -28,6 +31,8 @@ const calls = fc.record<PlannedCall>({
   at: fc.nat(2_500),
   duration: fc.constantFrom(0, 50, 400, 2_500),
   wait: fc.constantFrom(0, 300, 5_000),
+  maxHold: fc.constantFrom(Infinity, Infinity, Infinity, 50, 400, 1_200),
+  fingerprint: fc.constantFrom('usual', 'usual', 'usual', 'usual', 'usual', 'other'),
   lock: fc.constantFrom('none', 'throw', 'skip', 'conflict'),
   outcome: fc.constantFrom('data', 'data', 'instance', 'oversized', 'refusal', 'error'),
   commit: fc.constantFrom('none', 'succeeds', 'fails'),
