@@ -2,6 +2,7 @@ import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/backend/open-stores.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
+import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import {
   hasMethod,
   isObject,
@@ -130,6 +131,12 @@ export interface IdempotencyModuleOptions extends Pick<
   /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
   readonly encryption?: IdempotencyEncryption;
   /**
+   * The result of `openTelemetry()`, to count calls by outcome, and possible duplicates. Default: none.
+   *
+   * @experimental The counters can change in any release.
+   */
+  readonly telemetry?: LockTelemetry;
+  /**
    * The clock for waits and renewals, for tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock
    * of the process.
    *
@@ -222,6 +229,7 @@ const MODULE_RULES = {
   startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
   lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
+  telemetry: rules.optional(rules.having<LockTelemetry>('the result of openTelemetry()', 'attachIdempotency')),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
   // From testIdempotency(). A reset changes the prefix of all record keys, because after a deletion, a call in flight

@@ -89,12 +89,15 @@ function configuredProviders(): Provider[] {
       provide: IdempotencyRuntime,
       inject: [IDEMPOTENCY_MODULE_OPTIONS, IdempotencyRuntimeRef, Shutdown],
       useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
-        ref.start(() => {
+        ref.start(async () => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
           shutdown.join({
             begin: () => runtime.beginShutdown(),
             close: () => runtime.close().finally(() => ref.close()),
           });
+          const { telemetry, records } = runtime.settings;
+          const stores = [...records].map(([name, store]) => ({ name, backend: store.name }));
+          await telemetry?.attachIdempotency({ stores, events: runtime.events });
           return runtime;
         }),
     },

@@ -23,10 +23,15 @@ for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README-zh-
   writeFileSync(readme, withGuarantees(readFileSync(readme, 'utf8'), guaranteesTable(stores, language)));
 }
 
-// The package does not export this list.
+// The package does not export these lists.
 const { LOCK_METRICS } = await tsImport('../../lib/integrations/opentelemetry/lock-metrics.ts', import.meta.url);
+const { IDEMPOTENCY_METRICS } = await tsImport(
+  '../../lib/integrations/opentelemetry/idempotency-metrics.ts',
+  import.meta.url,
+);
+const metrics = { ...LOCK_METRICS, ...IDEMPOTENCY_METRICS };
 const observability = join(root, 'docs/guides/observability.md');
-writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(LOCK_METRICS)));
+writeFileSync(observability, withMetrics(readFileSync(observability, 'utf8'), metricsTable(metrics)));
 
 if (!noSite) {
   await writeApiReference(join(root, 'docs/api'));

@@ -9,6 +9,8 @@ export const ATTRIBUTE = {
   outcome: 'distributed_lock.outcome',
   handedOff: 'distributed_lock.handed_off',
   reason: 'distributed_lock.lost.reason',
+  operation: 'distributed_lock.operation',
+  duplicateReason: 'distributed_lock.duplicate.reason',
 } as const;
 
 /** Returns the attributes common to all metrics and spans of a lock. */

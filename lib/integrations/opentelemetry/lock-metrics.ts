@@ -34,7 +34,7 @@ const durationsOf = (buckets: readonly number[], description: string): LockMetri
 const counterOf = (unit: string, description: string): LockMetric => ({ kind: 'counter', unit, description });
 const levelOf = (unit: string, description: string): LockMetric => ({ kind: 'up-down counter', unit, description });
 
-/** Every metric that this package emits. */
+/** Every metric of locks. */
 export const LOCK_METRICS = {
   'distributed_lock.wait.duration': durationsOf(
     WAIT_BUCKETS,

@@ -3,6 +3,7 @@ import type { LockTelemetry, LockTelemetrySource, LockTracer } from '../../core/
 import { loadPackage, optionalPackage } from '../../core/load-package.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { describeLocks } from './attributes.js';
+import { meterIdempotency } from './idempotency-metrics.js';
 import { levelTracer, meterEvents } from './lock-metrics.js';
 import { LockSpans, type OpenTelemetryApi } from './lock-spans.js';
 
@@ -48,30 +49,34 @@ const installed = optionalPackage(
  * template, such as `order:<orderId>`, never the key. Start the SDK before the application, because the meter provider
  * is resolved at start-up.
  *
+ * The same value enables the counters of `IdempotencyModule`, which are experimental.
+ *
  * @throws LockOptionsError when an option is invalid, or at start-up when `@opentelemetry/api` is not installed
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): LockTelemetry {
   const shape = { callSite: 'openTelemetry()', example: '{ spans: false }' };
   const { spans, metrics, tracerProvider, meterProvider } = readOptions(shape, RULES, options);
+  const loadApi = (): Promise<OpenTelemetryApi> =>
+    loadPackage(shape.callSite, installed, 'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.');
+  const meterOf = (api: OpenTelemetryApi): Meter => (meterProvider ?? api.metrics).getMeter(SCOPE) as Meter;
   return {
     integration: 'opentelemetry',
     attach: async (source: LockTelemetrySource) => {
-      const api = await loadPackage<OpenTelemetryApi>(
-        shape.callSite,
-        installed,
-        'install @opentelemetry/api and an OpenTelemetry SDK with an exporter.',
-      );
+      const api = await loadApi();
       const describe = describeLocks(source);
       let tracer: LockTracer | undefined;
       if (spans) {
         tracer = new LockSpans(api, (tracerProvider ?? api.trace).getTracer(SCOPE) as Tracer, describe);
       }
       if (metrics) {
-        const meter = (meterProvider ?? api.metrics).getMeter(SCOPE) as Meter;
+        const meter = meterOf(api);
         meterEvents(source, meter, describe);
         tracer = levelTracer(tracer, meter, describe);
       }
       if (tracer !== undefined) source.trace(tracer);
+    },
+    attachIdempotency: async (source) => {
+      if (metrics) meterIdempotency(source, meterOf(await loadApi()));
     },
   };
 }

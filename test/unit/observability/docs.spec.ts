@@ -3,14 +3,16 @@ import { readFileSync } from 'node:fs';
 import { IDEMPOTENCY_EVENT_NAMES } from '../../../lib/core/engine/reporting/idempotency-events.js';
 import { LOCK_EVENT_NAMES } from '../../../lib/core/engine/reporting/lock-events.js';
 import { ATTRIBUTE } from '../../../lib/integrations/opentelemetry/attributes.js';
+import { IDEMPOTENCY_METRICS } from '../../../lib/integrations/opentelemetry/idempotency-metrics.js';
 import { LOCK_METRICS } from '../../../lib/integrations/opentelemetry/lock-metrics.js';
 import { metricsTable, prometheusName, withMetrics } from '../../../tools/site/metrics-table.mjs';
 
+const METRICS = { ...LOCK_METRICS, ...IDEMPOTENCY_METRICS };
 const docs = readFileSync('docs/guides/observability.md', 'utf8');
 const dashboard = JSON.parse(readFileSync('docs/observability/dashboard.json', 'utf8'));
 
 /** Every name that a query may use for a metric, with the unit in it and without. */
-const series = Object.entries(LOCK_METRICS).flatMap(([name, metric]) => {
+const series = Object.entries(METRICS).flatMap(([name, metric]) => {
   const full = prometheusName(name, metric);
   const parts = metric.kind === 'histogram' ? ['_bucket', '_sum', '_count'] : [''];
   return parts.map((part) => full.replace(/_seconds$/, '(_seconds)?') + part);
@@ -20,7 +22,7 @@ const labels = Object.values(ATTRIBUTE).map((attribute) => attribute.replaceAll(
 const namesIn = (query: string) => query.match(/distributed_lock_[a-z_]+(?:\(_seconds\)\?)?[a-z_]*/g) ?? [];
 
 it('shows the metrics that the code has (npm run docs writes them)', () => {
-  expect(docs).toBe(withMetrics(docs, metricsTable(LOCK_METRICS)));
+  expect(docs).toBe(withMetrics(docs, metricsTable(METRICS)));
 });
 
 it('names every event and every attribute', () => {
@@ -53,7 +55,7 @@ describe('the dashboard', () => {
 
   it('shows every metric', () => {
     const shown = queries.flatMap(namesIn);
-    for (const [name, metric] of Object.entries(LOCK_METRICS)) {
+    for (const [name, metric] of Object.entries(METRICS)) {
       const full = prometheusName(name, metric).replace(/_seconds$/, '');
       expect([name, shown.some((found) => found.startsWith(full))]).toEqual([name, true]);
     }

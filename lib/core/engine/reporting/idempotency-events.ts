@@ -56,6 +56,8 @@ export type OutcomeEventName = Exclude<IdempotencyEventName, 'possibleDuplicate'
 
 export type DuplicateReason = IdempotencyEvents['possibleDuplicate']['reason'];
 
+export const DUPLICATE_REASONS: readonly DuplicateReason[] = ['leaseLost', 'maxHold', 'notRecorded'];
+
 export const OUTCOME_EVENT_NAMES: readonly OutcomeEventName[] = [
   'executed',
   'replayed',

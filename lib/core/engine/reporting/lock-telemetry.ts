@@ -1,6 +1,8 @@
+import type { EventHub } from './event-hub.js';
+import type { IdempotencyEvents } from './idempotency-events.js';
 import type { LockEventListener, LockEventName } from './lock-events.js';
 
-/** The value of the module's `telemetry` option. Create it with `openTelemetry()`. */
+/** The `telemetry` option of `LockModule` and `IdempotencyModule`. Create it with `openTelemetry()`. */
 export interface LockTelemetry {
   /** The name of the integration. It keeps the published type from matching any object. */
   readonly integration: 'opentelemetry';
@@ -11,6 +13,17 @@ export interface LockTelemetry {
    * @internal
    */
   attach(source: LockTelemetrySource): void | Promise<void>;
+  /**
+   * Like {@link attach}, for idempotent calls.
+   *
+   * @internal
+   */
+  attachIdempotency(source: IdempotencyTelemetrySource): void | Promise<void>;
+}
+
+export interface IdempotencyTelemetrySource {
+  readonly stores: readonly StoreName[];
+  readonly events: EventHub<IdempotencyEvents>;
 }
 
 /** The events and tracing hooks that a {@link LockTelemetry} can use. */
