@@ -109,7 +109,7 @@ export class RecordLease implements Activity {
   async release(): Promise<void> {
     this.#isSettling = true;
     try {
-      if (!this.isRevoked && !(await this.records.release(this.key, this.call.owner))) this.#onLost();
+      if (!(await this.records.release(this.key, this.call.owner))) this.#onLost();
     } catch (error) {
       this.#onFailure('release', error);
       this.call.abandon();

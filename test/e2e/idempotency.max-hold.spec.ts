@@ -85,6 +85,14 @@ it('maxHold counts from the acquisition, and has no effect on a call that ends i
   expect([events, log.warnings]).toEqual([['executed', 'executed', 'replayed'], []]);
 });
 
+it('a call that has ended leaves no timer', async () => {
+  const { idempotency } = await start({ maxHold: '1h' });
+  const timers = jest.getTimerCount();
+  await idempotency.run('k', () => 'ran');
+  await elapse(1_000);
+  expect(jest.getTimerCount()).toBe(timers);
+});
+
 describe.each(['this process', 'another process'])('with repeats in %s', (where) => {
   async function startBoth() {
     const records = memoryRecords();
