@@ -60,7 +60,9 @@ function connect({ world, lockTtl, recorded }: History): void {
   const complete = server.complete.bind(server);
   server.complete = async (key, owner, ...rest) => {
     const completed = await complete(key, owner, ...rest);
-    if (completed) recorded.push(callsByOwner.get(owner)!);
+    const call = callsByOwner.get(owner)!;
+    if (completed) recorded.push(call);
+    else if (!recorded.includes(call)) call.hasLostLease = true;
     return completed;
   };
   for (const process of world.processes) {

@@ -8,6 +8,8 @@ import { LOCK_KEY, type PlannedCall } from './plan.js';
 export interface Call extends PlannedCall {
   readonly name: string;
   started: boolean;
+  /** Whether the store had no lease for a write of its record. */
+  hasLostLease?: boolean;
   /** The result, the message of an exception, or the code of a lock error. */
   received?: unknown;
   /** What the method returned or threw, before any commit. */
@@ -104,14 +106,10 @@ export const INVARIANTS: Record<string, Invariant<History>> = {
     }
   },
 
-  *'of the bodies that complete for a key, all but one report a possible duplicate'({ runs }) {
+  *'a completed body whose lease did not last until its record reports a possible duplicate'({ runs, recorded }) {
     // A call cannot tell its own unconfirmed record from an equal one, and only results are unique.
-    const silent = runs.filter(
-      ({ outcome, commit, duplicates }) => outcome === 'data' && commit !== 'fails' && duplicates.length === 0,
-    );
-    for (const run of silent) {
-      const first = silent.find(({ key }) => key === run.key)!;
-      if (first !== run) yield `neither ${first.name} nor ${run.name} reported it`;
+    for (const run of runs.filter(({ outcome, commit }) => outcome === 'data' && commit !== 'fails')) {
+      if ((run.hasLostLease || !recorded.includes(run)) && run.duplicates.length === 0) yield `${run.name} did not`;
     }
   },
 
