@@ -260,15 +260,14 @@ export class IdempotencyRuntime {
     }
     if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, subject);
 
+    const storeFailure = (): string =>
+      lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
-      onPossibleDuplicate: (reason) =>
+      onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
-          if (reason === 'maxHold')
-            this.logger.warn(
-              `${subject}: the call has not ended within maxHold (${maxHold} ms), so its key is free, and a repeated call may run too.`,
-            );
+          if (warning !== undefined) this.logger.warn(`${subject}: ${warning}${storeFailure()}`);
           this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
         }),
       onEnd: () => {
@@ -277,14 +276,6 @@ export class IdempotencyRuntime {
       },
     });
     this.leases.add(lease);
-    const storeFailure = (): string =>
-      lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
-    const warnIfLost = (): void => {
-      if (!lease.lost) return;
-      this.logger.warn(
-        `${subject}: the lease expired or was deleted, so another call with the same key may have run too.${storeFailure()}`,
-      );
-    };
     return {
       kind: 'acquired',
       execute: async () => {
@@ -307,7 +298,6 @@ export class IdempotencyRuntime {
         else this.leases.add(lease);
         const substitute = this.codec.encode(REFUSED, recordKey);
         const recorded = await lease.complete({ content, substitute, retain });
-        warnIfLost();
         if (recorded === undefined)
           this.logger.error(
             `${subject}: the record could not be stored, so a repeated call may run again.${storeFailure()}`,
@@ -319,7 +309,7 @@ export class IdempotencyRuntime {
           );
         return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, subject);
       },
-      release: () => lease.release().then(warnIfLost),
+      release: () => lease.release(),
     };
   }
 

@@ -26,8 +26,12 @@ interface Completion {
 }
 
 interface LeaseListener {
-  /** Called at most once, as soon as it is known that another call may run the callback too. */
-  onPossibleDuplicate(reason: DuplicateReason): void;
+  /**
+   * Called at most once, as soon as it is known that another call may run the callback too.
+   *
+   * @param warning for the log, unless the result of `complete()` tells the same
+   */
+  onPossibleDuplicate(reason: DuplicateReason, warning?: string): void;
   /** Called when the lease no longer holds its key, and possibly again later. */
   onEnd(): void;
 }
@@ -42,8 +46,6 @@ export class RecordLease implements Activity {
   #hasReportedDuplicate = false;
   /** The contents whose write has failed with an error. It may have succeeded on the server. */
   readonly #unconfirmed = new Set<unknown>();
-  /** Whether the lease is known to have expired or been deleted, so that another call may have run too. */
-  lost = false;
   /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
   isRevoked = false;
   /** The error of the last request that has failed. */
@@ -120,7 +122,10 @@ export class RecordLease implements Activity {
   /** Leaves the lease to expire, because its store closes. Its callback may still be running. */
   close(): void {
     this.#end();
-    this.#reportDuplicate('leaseLost');
+    this.#reportDuplicate(
+      'leaseLost',
+      'the shutdown did not wait for the end of the call, so a repeated call may run again. Raise shutdownTimeout.',
+    );
   }
 
   /** Stops renewals and retries. */
@@ -139,7 +144,10 @@ export class RecordLease implements Activity {
     this.#renewal?.cancel();
     this.call.abandon();
     this.listener.onEnd();
-    this.#reportDuplicate('maxHold');
+    this.#reportDuplicate(
+      'maxHold',
+      `the call has not ended within maxHold (${this.call.maxHold} ms), so its key is free, and a repeated call may run too.`,
+    );
   }
 
   async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
@@ -194,15 +202,16 @@ export class RecordLease implements Activity {
   }
 
   #onLost(): void {
-    if (this.isRevoked) return;
-    this.lost = true;
-    this.#reportDuplicate('leaseLost');
+    this.#reportDuplicate(
+      'leaseLost',
+      'the lease expired or was deleted, so another call with the same key may have run too.',
+    );
   }
 
-  #reportDuplicate(reason: DuplicateReason): void {
+  #reportDuplicate(reason: DuplicateReason, warning?: string): void {
     if (this.#hasReportedDuplicate) return;
     this.#hasReportedDuplicate = true;
-    this.listener.onPossibleDuplicate(reason);
+    this.listener.onPossibleDuplicate(reason, warning);
   }
 
   #onFailure(request: 'renewal' | 'completion' | 'release', error: unknown): undefined {

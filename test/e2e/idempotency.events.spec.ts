@@ -175,12 +175,15 @@ describe('the events of run() and of services', () => {
   });
 
   it('report the calls that a shutdown refuses, and at once the one that it leaves running', async () => {
-    const { module, idempotency, events } = await start({ shutdownTimeout: 100 });
+    const { module, idempotency, events, log } = await start({ shutdownTimeout: 100 });
     const calls = [idempotency.run('k', () => elapse(5_000)), failureOf(idempotency.run('k', down))];
     await elapse(10);
     await module.close();
     await failureOf(idempotency.run('late', down));
     expect(events).toEqual(['cancelled', 'possibleDuplicate: leaseLost', 'cancelled']);
+    expect(log.warnings).toContainEqual(
+      expect.stringMatching(/^run\(\), key "k": the shutdown did not wait.*shutdownTimeout/),
+    );
     await Promise.all(calls);
     expect(events.slice(3)).toEqual(['executed']);
   });
@@ -204,7 +207,7 @@ describe('the events of run() and of services', () => {
     });
 
     it('once, as soon as a renewal finds no lease, in the async context of the call', async () => {
-      const { idempotency, records, events } = await start({ lockTtl: 3_000 });
+      const { idempotency, records, events, log } = await start({ lockTtl: 3_000 });
       const [request, seen] = [new AsyncLocalStorage<string>(), [] as unknown[]];
       idempotency.on('possibleDuplicate', () => seen.push(request.getStore()));
       const call = request.run('request 1', () => idempotency.run('k', () => elapse(10_000)));
@@ -213,6 +216,7 @@ describe('the events of run() and of services', () => {
       await records.close();
       await elapse(1_000);
       expect([events, seen]).toEqual([['possibleDuplicate: leaseLost'], ['request 1']]);
+      expect(log.warnings).toEqual([expect.stringMatching(/key "k": the lease expired or was deleted/)]);
       await call;
       expect(events).toEqual(['possibleDuplicate: leaseLost', 'executed']);
     });
