@@ -44,6 +44,8 @@ export class RecordLease implements Activity {
   #isSettling = false;
   #ended = false;
   #hasReportedDuplicate = false;
+  /** The time until which the store has promised the lease. */
+  #validUntil: number;
   /** The contents whose write has failed with an error. It may have succeeded on the server. */
   readonly #unconfirmed = new Set<unknown>();
   /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
@@ -58,6 +60,7 @@ export class RecordLease implements Activity {
     readonly call: Call,
     private readonly listener: LeaseListener,
   ) {
+    this.#validUntil = clock.now() + call.lockTtl;
     this.#renewAfter(call.lockTtl / 3);
     if (call.maxHold !== Infinity) this.#maxHoldTimer = clock.after(call.maxHold, () => this.#revoke());
   }
@@ -114,6 +117,7 @@ export class RecordLease implements Activity {
       if (!(await this.records.release(this.key, this.call.owner))) this.#onLost();
     } catch (error) {
       this.#onFailure('release', error);
+      this.#checkExpiry();
       this.call.abandon();
     }
     this.#end();
@@ -161,6 +165,7 @@ export class RecordLease implements Activity {
     if (await complete()) return content;
     // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,
     // because another run can have the same result.
+    this.#checkExpiry();
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
     if (found.state !== 'completed' || !this.#unconfirmed.has(found.response)) this.#onLost();
     if (found.state === 'acquired') return (await complete()) ? content : undefined;
@@ -188,17 +193,25 @@ export class RecordLease implements Activity {
     this.#renewal = this.clock.after(delay, () => {
       // Scheduled first, so that a request without a reply does not delay the next one.
       this.#renewAfter(lockTtl / 3);
+      const sentAt = this.clock.now();
       this.records.extend(this.key, owner, lockTtl).then(
         (isRenewed) => {
+          if (isRenewed) this.#validUntil = Math.max(this.#validUntil, sentAt + lockTtl);
           // A renewal also finds no lease if the call's own completion or release has overtaken it.
-          if (!isRenewed && !this.#isSettling) this.#onLost();
+          else if (!this.#isSettling) this.#onLost();
         },
         (error: unknown) => {
           this.#onFailure('renewal', error);
+          if (!this.#isSettling) this.#checkExpiry();
           this.#renewAfter(lockTtl / 20);
         },
       );
     });
+  }
+
+  /** Decides by the clock whether the lease is lost, where no reply of the store tells. */
+  #checkExpiry(): void {
+    if (this.clock.now() >= this.#validUntil) this.#onLost();
   }
 
   #onLost(): void {

@@ -200,7 +200,7 @@ describe('the events of run() and of services', () => {
       ['throws', () => elapse(2_000).then(down)],
     ])('if the lease has expired when the callback %s', async (_, callback) => {
       const { idempotency, records, events, payloads } = await start({ lockTtl: 1_000 });
-      jest.spyOn(records, 'extend').mockImplementation(down);
+      jest.spyOn(records, 'extend').mockReturnValue(new Promise(() => undefined));
       await idempotency.run('k', callback).catch(() => undefined);
       expect(events).toEqual(['executed', 'possibleDuplicate: leaseLost']);
       expect(payloads[1]).toStrictEqual({ key: 'k', store: 'default', operation: undefined, reason: 'leaseLost' });
@@ -221,10 +221,57 @@ describe('the events of run() and of services', () => {
       expect(events).toEqual(['possibleDuplicate: leaseLost', 'executed']);
     });
 
+    describe('in a partition', () => {
+      /** Cuts an application off from its store, in which another can then take the key over. */
+      async function startCutOff(from: number, until: number) {
+        const { records: server, idempotency: other } = await start();
+        const since = performance.now();
+        const isCut = (): boolean => performance.now() - since >= from && performance.now() - since < until;
+        const { records, idempotency, events } = await start();
+        for (const method of ['acquire', 'complete', 'release', 'extend'] as const) {
+          const send = server[method].bind(server) as (...args: unknown[]) => Promise<never>;
+          records[method] = (...args: unknown[]) => (isCut() ? down() : send(...args));
+        }
+        return { idempotency, events, other };
+      }
+
+      it('once no renewal has been confirmed for lockTtl', async () => {
+        const { idempotency, events } = await startCutOff(10_000, Infinity);
+        const call = failureOf(idempotency.run('k', () => elapse(40_000).then(down)));
+        await elapse(26_000);
+        expect(events).toEqual([]);
+        await elapse(2_000);
+        expect(events).toEqual(['possibleDuplicate: leaseLost']);
+        await call;
+      });
+
+      it('if the callback throws just after the lease has expired', async () => {
+        const { idempotency, events } = await startCutOff(100, Infinity);
+        await failureOf(idempotency.run('k', () => elapse(20_010).then(down)));
+        expect(events).toEqual(['executed', 'possibleDuplicate: leaseLost']);
+      });
+
+      it('if another call has recorded an equal result in the meantime', async () => {
+        const { idempotency, other, events } = await startCutOff(100, 23_000);
+        const callback = jest.fn(() => undefined);
+        await Promise.all([
+          idempotency.run('k', () => elapse(8_000)),
+          elapse(200).then(() => other.run('k', callback)),
+        ]);
+        expect([callback.mock.calls.length, events]).toEqual([1, ['executed', 'possibleDuplicate: leaseLost']]);
+      });
+
+      it('but not if the lease outlasts it', async () => {
+        const { idempotency, events } = await startCutOff(25_000, 38_000);
+        await idempotency.run('k', () => elapse(60_000));
+        expect(events).toEqual(['executed']);
+      });
+    });
+
     it('if the record cannot be stored', async () => {
       const { idempotency, records, events } = await start();
-      jest.spyOn(records, 'complete').mockImplementation(down);
-      expect(await idempotency.run('k', () => 'ran')).toBe('ran');
+      for (const method of ['complete', 'extend'] as const) jest.spyOn(records, method).mockImplementation(down);
+      expect(await idempotency.run('k', () => elapse(5_000, 'ran'))).toBe('ran');
       expect(events).toEqual(['executed', 'possibleDuplicate: notRecorded']);
     });
 

@@ -107,8 +107,7 @@ export const INVARIANTS: Record<string, Invariant<History>> = {
   },
 
   *'a completed body whose lease did not last until its record reports a possible duplicate'({ runs, recorded }) {
-    // A call cannot tell its own unconfirmed record from an equal one, and only results are unique.
-    for (const run of runs.filter(({ outcome, commit }) => outcome === 'data' && commit !== 'fails')) {
+    for (const run of runs.filter(completes)) {
       if ((run.hasLostLease || !recorded.includes(run)) && run.duplicates.length === 0) yield `${run.name} did not`;
     }
   },
