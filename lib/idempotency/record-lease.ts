@@ -6,6 +6,8 @@ import { sleep } from '../utils/clock.js';
 import type { Call } from './call-queue.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
+/** Slower, because after an incident many late calls can wait for their successors, at two requests for each poll. */
+const TAKEN_OVER_BACKOFF = { initial: 20, max: 2_000 };
 /** The length from which a store may refuse content for its size. Shorter content never gets the substitute. */
 const LARGE_CONTENT_LENGTH = 64_000;
 /** The number of consecutive refusals after which the substitute is written. */
@@ -106,7 +108,7 @@ export class RecordLease implements Activity {
         this.#reportDuplicate('notRecorded');
         return undefined;
       }
-      await sleep(this.clock, backoff(retries, COMPLETE_BACKOFF));
+      await sleep(this.clock, backoff(retries, recorded === TAKEN_OVER ? TAKEN_OVER_BACKOFF : COMPLETE_BACKOFF));
     }
   }
 

@@ -148,6 +148,18 @@ describe.each(['this process', 'another process'])('with repeats in %s', (where)
     expect([...(await Promise.all(calls)), await repeat(() => 'third')]).toEqual(['repeat', 'repeat', 'repeat']);
   });
 
+  it('a late result waits for a repeat that hangs, with few requests, and is then returned without a record', async () => {
+    const { idempotency, records, repeat } = await startBoth();
+    const late = idempotency.run('k', () => elapse(5_000, 'late'));
+    const repeated = repeat(() => elapse(60_000, 'repeat'));
+    await elapse(4_000);
+    const acquire = jest.spyOn(records, 'acquire');
+    const [result, seconds] = await timed(late);
+    expect([result, seconds > 30]).toEqual(['late', true]);
+    expect(acquire.mock.calls.length).toBeLessThan(40);
+    expect([await repeated, await repeat(down)]).toEqual(['repeat', 'repeat']);
+  });
+
   it("a late failure does not free the repeat's key", async () => {
     const { idempotency, repeat } = await startBoth();
     const late = failureOf(idempotency.run('k', () => elapse(5_000).then(down)));
