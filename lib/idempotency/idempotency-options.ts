@@ -40,8 +40,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly lockTtl?: Duration;
   /**
    * The maximum time that a call keeps its key, so that a hung callback cannot block it indefinitely. The callback is
-   * not interrupted, so **a repeated call can then run it a second time**. A late result is still returned to its
-   * caller, but is not recorded if a repeat has taken the key over.
+   * not interrupted, so **a repeated call can then run it a second time**. A late result is recorded only if no
+   * repeat has taken the key over.
    * @default Infinity
    */
   readonly maxHold?: Duration;
