@@ -294,6 +294,7 @@ describe('the events of run() and of services', () => {
     idempotency.on('executed', () => {
       throw new Error('broken\nlistener');
     });
+    // eslint-disable-next-line @typescript-eslint/no-misused-promises -- an async listener is the case under test
     idempotency.on('replayed', down);
     const stop = idempotency.on('executed', listener);
     expect([await idempotency.run('k', () => 1), await idempotency.run('k', () => 2)]).toEqual([1, 1]);
