@@ -79,12 +79,13 @@ export function header(name: string, options: Partial<HeaderKeyOptions> = {}): H
 }
 
 /**
- * Returns the record's key, made of the route, the scope and the header; `undefined` if an optional header is missing.
+ * Returns the route, and the record's key, which is made of the route, the scope and the header; `undefined` if an
+ * optional header is missing.
  */
 export async function readHeaderKey(
   { header: name, scope, required }: HeaderKey,
   context: ExecutionContext,
-): Promise<string | undefined> {
+): Promise<{ readonly route: string; readonly key: string } | undefined> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const value = request.headers[name.toLowerCase()];
   if (value === undefined || value === '') {
@@ -95,9 +96,9 @@ export async function readHeaderKey(
     throw new BadRequestException(`The header ${name} must be one string of 1 to 255 printable characters`);
   }
   const callSite = `header('${name}')`;
-  const route = routeOf(context);
+  const route = routeOf(request, context);
   const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
-  return checkLength(JSON.stringify([route, owner, value]), 'the key', callSite);
+  return { route, key: checkLength(JSON.stringify([route, owner, value]), 'the key', callSite) };
 }
 
 /** Validates the result of `scope`. */
@@ -112,8 +113,7 @@ function checkScope(owner: unknown, callSite: string): string {
 }
 
 /** Returns the method, the declared path and the constraints of a request's route, such as `POST /orders/:id`. */
-export function routeOf(context: ExecutionContext): string {
-  const { method, route, routeOptions } = context.getArgByIndex<HttpRequest>(0);
+function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
   const constraints = routeConstraints(context.getClass(), context.getHandler());
   return [method, routeOptions?.url ?? route?.path, constraints].flat().filter(Boolean).map(String).join(' ');
 }

@@ -20,7 +20,7 @@ import {
   LockShutdownError,
 } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { describeCause, publishEvents, startupLog } from '../nest/event-reporting.js';
+import { logListenerErrors, publishEvents, startupLog } from '../nest/event-reporting.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { attempt } from '../utils/attempt.js';
@@ -60,8 +60,8 @@ export interface CallIdentity {
    * none.
    */
   readonly operation?: string;
-  /** The operation for events. Unlike its name, it contains no values. */
-  readonly label?: string;
+  /** The `operation` of its events: the name with unresolved placeholders, or the route of a `header()` key. */
+  readonly declaredOperation?: string;
   readonly key: string;
   /** The digest that a repeated call must match. */
   readonly fingerprint: string;
@@ -86,14 +86,13 @@ export interface LeaseState {
 const recordKeyOf = ({ operation, key }: CallIdentity): string =>
   operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
-const subjectOf = ({ key, label, options }: IdempotentCall): IdempotencyEventSubject => ({
+const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): IdempotencyEventSubject => ({
   key,
   store: options.store ?? DEFAULT_STORE,
-  operation: label,
+  operation: declaredOperation,
 });
 
-/** Returns the outcome of a call whose wait has failed. */
-function outcomeOf(error: unknown, signal: AbortSignal | undefined): OutcomeEventName {
+function outcomeOfFailedWait(error: unknown, signal: AbortSignal | undefined): OutcomeEventName {
   // First, because the reason of a signal can be any error.
   if ((signal?.aborted && error === signal.reason) || error instanceof LockShutdownError) return 'cancelled';
   if (error instanceof IdempotencyConflictError) return 'conflict';
@@ -161,9 +160,7 @@ export class IdempotencyRuntime {
     this.codec = new RecordCodec(settings.encryption);
     for (const [name, records] of settings.records) this.addBackend(name, records);
     publishEvents(this.events, 'nestjs-distributed-lock:idempotency');
-    const logError = throttledLog((line) => this.logger.error(printable(line)));
-    this.events.onError = (error, event) =>
-      logError(event, () => `A listener of the idempotency event "${event}" failed: ${describeCause(error)}`);
+    logListenerErrors(this.events, this.logger, 'idempotency');
   }
 
   /**
@@ -255,7 +252,7 @@ export class IdempotencyRuntime {
       if (this.closing.signal.aborted) throw new LockShutdownError(key);
       turn = await this.queueFor(backend, recordKey).join(call);
     } catch (error) {
-      this.report(outcomeOf(error, call.signal), idempotentCall);
+      this.report(outcomeOfFailedWait(error, call.signal), idempotentCall);
       throw error;
     }
     if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, subject);
@@ -293,7 +290,7 @@ export class IdempotencyRuntime {
       },
       encode: (outcome) => this.encode(outcome, recordKey, subject),
       record: async (content) => {
-        // A shutdown does not wait for a call after maxHold, but does for the record of its late result.
+        // After maxHold, `leases` lacks this lease. A shutdown must still wait for its write, and end its retries.
         if (this.closing.signal.aborted) lease.close();
         else this.leases.add(lease);
         const substitute = this.codec.encode(REFUSED, recordKey);

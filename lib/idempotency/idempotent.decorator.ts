@@ -28,7 +28,7 @@ import { isEventHandler } from '../nest/nest-internals.js';
 import { injectedRef, injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show } from '../utils/show.js';
 import { fingerprintOf } from './fingerprint.js';
-import { payloadOf, readHeaderKey, routeOf, targetOf, type HeaderKey } from './header-key.js';
+import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
@@ -258,7 +258,12 @@ function byArguments(
       throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
     });
     const payload = await readInput(call, callSite, () => fingerprint?.apply(self, args));
-    return { operation: name, label: operation.name.text, key, fingerprint: fingerprintOf(payload, callSite) };
+    return {
+      operation: name,
+      declaredOperation: operation.name.text,
+      key,
+      fingerprint: fingerprintOf(payload, callSite),
+    };
   };
   return { operation, identify };
 }
@@ -278,8 +283,8 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
           "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
       );
     }
-    const key = await readInput(call, callSite, () => readHeaderKey(headerKey, request));
-    if (key === undefined) return undefined;
+    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, request));
+    if (read === undefined) return undefined;
     const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], callSite);
     const digest = fingerprint
       ? digestOf(await readInput(call, callSite, () => fingerprint.apply(self, args)))
@@ -290,7 +295,7 @@ function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings,
           unsupportedContentFor,
         );
     // No name is empty, so the key cannot be that of a named operation.
-    return { operation: '', label: routeOf(request), key, fingerprint: digest };
+    return { operation: '', declaredOperation: read.route, key: read.key, fingerprint: digest };
   };
   return { identify };
 }

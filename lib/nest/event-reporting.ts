@@ -92,8 +92,18 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     }
   });
   events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
+  logListenerErrors(events, logger, 'lock');
+}
+
+/** Logs the errors of event listeners and of the tracer, which no caller receives. */
+export function logListenerErrors<Events>(
+  events: EventHub<Events>,
+  logger: LoggerService,
+  kind: 'lock' | 'idempotency',
+): void {
+  const fail = throttledLog((line) => void logger.error(printable(line)));
   events.onError = (error, event) => {
-    const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the lock event "${event}"`;
+    const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the ${kind} event "${event}"`;
     fail(what, () => `${what} failed: ${describeCause(error)}`);
   };
 }
@@ -117,7 +127,7 @@ function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
     : 'Its locks may be lost in a failover of the servers.';
 }
 
-export function describeCause(cause: unknown): string {
+function describeCause(cause: unknown): string {
   if (cause === undefined) return 'no response in time';
   return cause instanceof Error ? detailOf(cause) : inspect(cause);
 }
