@@ -17,7 +17,9 @@ import { bindInterceptor, requireRequest } from '../interceptors/interceptor-bin
 import { addLockMetadata, generatedHandlers, type ReturnShape } from '../lock-metadata.js';
 import { injectRuntimeRef } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
-import { lockedAsyncIterable, lockedObservable, lockedPromise, type ContendedCall } from './locked-method.js';
+import { lockedAsyncIterable } from './locked-async-iterable.js';
+import { lockedPromise, type ContendedCall } from './locked-method.js';
+import { lockedObservable } from './locked-observable.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, returnShape, type Method } from '../method-decorator.js';
 import { methodInfo } from './method-info.js';
 

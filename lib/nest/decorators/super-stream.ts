@@ -2,7 +2,33 @@ import { defer, firstValueFrom, Observable, takeWhile, tap } from 'rxjs';
 import type { LockBody } from '../../core/engine/holding/lock.js';
 import { WaitGroup } from '../../utils/wait-group.js';
 import type { CurrentRequest } from '../interceptors/current-request.js';
+import type { LockScope } from '../interceptors/lock-scope.js';
+import { isEndless, isLockOfSuper } from '../lock-metadata.js';
 import { isObservableInstance } from '../method-decorator.js';
+
+/**
+ * Wraps a handler's scope for the lock of its `super` method, so that the lock also covers a {@link SuperStream}.
+ * Returns `undefined` for the handler's own lock, and if its stream is endless.
+ */
+export function scopeOfSuper(
+  scope: LockScope,
+  lockId: symbol,
+  request: CurrentRequest,
+  logUndelivered: (error: unknown) => void,
+): Pick<LockScope, 'acquire'> | undefined {
+  const handler = request.context.getHandler();
+  if (!isLockOfSuper(handler, lockId) || isEndless(handler)) return undefined;
+  return {
+    acquire(id, underLock, method) {
+      const stream = new SuperStream(request, logUndelivered);
+      return scope.acquire(
+        id,
+        (body) => stream.cover(body, underLock),
+        async (lock) => stream.track(await method(lock)),
+      );
+    },
+  };
+}
 
 /**
  * The Observable to which an async `super` resolves, in a handler that overrides a locked method.
@@ -10,7 +36,7 @@ import { isObservableInstance } from '../method-decorator.js';
  * The handler's scope releases the lock when the override's result has ended. With a `timeout()` in the override, that
  * can be during a step of this stream, or before `super` has returned it.
  */
-export class SuperStream {
+class SuperStream {
   readonly #work = new WaitGroup();
 
   constructor(

@@ -1,0 +1,87 @@
+import { AsyncResource } from 'node:async_hooks';
+import type { Lock } from '../../core/engine/holding/lock.js';
+import { boundTo, endingWith, isAsyncIterable } from '../../utils/async-iterables.js';
+import { RequestAbandoned } from '../interceptors/current-request.js';
+import { logDroppedGenerator, logUndelivered } from '../interceptors/handler-errors.js';
+import type { Method } from '../method-decorator.js';
+import { lockedCall, type LockedMethod } from './locked-method.js';
+
+/** How a generator learns that its consumer has left. It must not refer to the generator, which it outlives. */
+interface Consumer {
+  readonly unsubscribed: AbortSignal;
+  /** Set while the generator has its lock. */
+  onDropped?: (() => void) | undefined;
+}
+
+/**
+ * A generator that is dropped before its end never runs its `finally` blocks. Once it has been garbage-collected, it
+ * cannot run again, and has no step in flight, whose promise would refer to it.
+ */
+const generators = new FinalizationRegistry<Consumer>((consumer) => consumer.onDropped?.());
+
+/**
+ * Wraps a method so that it acquires the lock when the first value is requested, and holds it until the iteration ends.
+ *
+ * A generator queues `return()` behind a pending `next()`, which may never settle for an idle feed. The consumer's call
+ * is therefore also reported at once, as the counterpart of an unsubscription.
+ */
+export function lockedAsyncIterable(locked: LockedMethod): Method {
+  const wrapper: Method = function (...args) {
+    const unsubscribed = new AbortController();
+    const consumer = { unsubscribed: unsubscribed.signal };
+    const generator = iterate(locked, this, args, consumer);
+    generators.register(generator, consumer);
+    const queueReturn = generator.return.bind(generator);
+    generator.return = (value) => {
+      unsubscribed.abort(new RequestAbandoned('the subscriber has left'));
+      return queueReturn(value);
+    };
+    return generator;
+  };
+  // Other decorators must recognize it as an async generator function.
+  return Object.setPrototypeOf(wrapper, Reflect.getPrototypeOf(iterate)) as Method;
+}
+
+async function* iterate(locked: LockedMethod, self: unknown, args: never[], consumer: Consumer): AsyncGenerator {
+  const { unsubscribed } = consumer;
+  const call = lockedCall(locked, self, args);
+  const method = () => locked.method.apply(self, args) as AsyncIterable<unknown>;
+  const forward = (values: AsyncIterable<unknown>) =>
+    locked.endless
+      ? endingWith(unsubscribed, values, (error) => logUndelivered(locked, locked.callSite, error))
+      : values;
+  if (call === undefined) {
+    yield* forward(method());
+    return;
+  }
+  let finish!: () => void;
+  const finished = new Promise<void>((resolve) => (finish = resolve));
+  // The async context of the lock. The iterator runs in it, so that nested calls see the lock in their call chain.
+  let inside: AsyncResource | undefined;
+  let held!: Promise<unknown>;
+  const fallback = await new Promise((resolve, reject) => {
+    const body = async (lock: Lock): Promise<void> => {
+      inside = new AsyncResource('LockedIteration');
+      consumer.onDropped = () => {
+        if (lock.held) logDroppedGenerator(locked, locked.callSite, lock.key);
+        finish();
+      };
+      resolve(undefined);
+      await finished;
+    };
+    held = call.run(body, call.isCancellable ? unsubscribed : undefined);
+    held.then(resolve, (error: unknown) => (error === unsubscribed.reason ? resolve(undefined) : reject(error)));
+  });
+  if (inside === undefined) {
+    if (isAsyncIterable(fallback)) yield* forward(fallback);
+    else if (fallback !== undefined) yield fallback;
+    return;
+  }
+  try {
+    yield* forward(boundTo(inside, method));
+  } finally {
+    consumer.onDropped = undefined;
+    finish();
+    await held;
+  }
+}

@@ -1,0 +1,33 @@
+// A method that is locked as a promise can still resolve to a stream.
+import { AsyncResource } from 'node:async_hooks';
+import { Observable, takeWhile } from 'rxjs';
+import { optionError } from '../../core/options/index.js';
+import { isObservableInstance, streamShapeOf } from '../method-decorator.js';
+
+/** Makes a handler's stream run in the async context of its lock, and its subscribers in their own. */
+export function bindStream(result: unknown): unknown {
+  if (!isObservableInstance(result)) return result;
+  const inside = new AsyncResource('LockedStream');
+  return new Observable((subscriber) => {
+    const outside = new AsyncResource('LockSubscriber');
+    return inside.runInAsyncScope(() =>
+      // A synchronous source emits before there is a subscription to cancel.
+      result.pipe(takeWhile(() => !subscriber.closed)).subscribe({
+        next: (value) => outside.runInAsyncScope(() => subscriber.next(value)),
+        error: (error: unknown) => outside.runInAsyncScope(() => subscriber.error(error)),
+        complete: () => outside.runInAsyncScope(() => subscriber.complete()),
+      }),
+    );
+  });
+}
+
+/** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
+export function refuseStream(result: unknown, callSite: string): unknown {
+  const shape = streamShapeOf(result);
+  if (shape === undefined) return result;
+  throw optionError(
+    callSite,
+    'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
+      `Declare the return type (without Promise<…> around it, and imported without \`type\`), or set returns: '${shape}'. If the stream needs no lock, set returns: 'promise'`,
+  );
+}
