@@ -1,10 +1,12 @@
-import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
-import { within } from './time-limit.js';
+import { WAIT_MS } from '../instance/lock-options.js';
 
 const MAX_ATTEMPTS = 8;
+const ACCEPT_TIMEOUT_MS = 8_000;
+/** Exceeds `wait`, because an earlier retry would only join the queue in which its first attempt still waits. */
+export const RESPONSE_TIMEOUT_MS = WAIT_MS + 10_000;
 const PROBE_TIMEOUT_MS = 20_000;
 
 interface Reply {
@@ -16,14 +18,16 @@ interface Reply {
 
 /** The final response to a request, after any retries. */
 export interface FinalReply extends Reply {
-  readonly tries: number;
   /** The time from the first attempt to the response, in milliseconds. */
   readonly time: number;
 }
 
 export interface RequestOptions {
-  /** How long to wait for a response before retrying, in milliseconds. */
-  readonly timeout?: number;
+  /**
+   * How long to wait for an instance to accept the request before retrying, in milliseconds. It doubles with each
+   * attempt, because on a slow machine the abandoned connections lengthen the queue of those that wait to be accepted.
+   */
+  readonly acceptTimeout?: number;
   readonly signal: AbortSignal;
 }
 
@@ -31,15 +35,19 @@ export interface RequestOptions {
 export async function post(
   url: string,
   body: object,
-  { timeout = 20_000, signal }: RequestOptions,
+  { acceptTimeout = ACCEPT_TIMEOUT_MS, signal }: RequestOptions,
 ): Promise<FinalReply> {
   const start = performance.now();
-  for (let tries = 1; ; tries += 1) {
-    const answer = await within(timeout, signal, (either) => tryPost(url, body, either));
-    signal.throwIfAborted();
-    if (answer && answer.status < 500) return { ...answer, tries, time: performance.now() - start };
-    if (tries === MAX_ATTEMPTS)
-      throw new Error(`${url} failed after ${tries} attempts: ${answer?.body ?? 'no connection'}`);
+  for (let attempts = 1; ; attempts += 1) {
+    try {
+      const reply = await postOnce(url, body, acceptTimeout * 2 ** (attempts - 1), signal);
+      if (reply.status >= 500) throw new Error(`status ${reply.status}: ${reply.body}`);
+      return { ...reply, time: performance.now() - start };
+    } catch (cause) {
+      signal.throwIfAborted();
+      if (attempts === MAX_ATTEMPTS)
+        throw new Error(`${url} failed after ${attempts} attempts: ${(cause as Error).message}`, { cause });
+    }
     await setTimeout(50);
   }
 }
@@ -49,23 +57,27 @@ export async function post(
  * instances out of rotation: `node:cluster` gives an instance no further connection until it has accepted the last one.
  */
 export async function anyResponds(url: string, instances: number): Promise<boolean> {
-  const probe = async (): Promise<true> => {
-    if (await tryPost(url, {}, AbortSignal.timeout(PROBE_TIMEOUT_MS))) return true;
-    throw new Error('No response');
-  };
+  const probe = () => postOnce(url, {}, PROBE_TIMEOUT_MS).then(() => true);
   return Promise.any(Array.from({ length: instances }, probe)).catch(() => false);
 }
 
-async function tryPost(url: string, body: object, signal: AbortSignal): Promise<Reply | undefined> {
-  try {
-    // `agent: false` opens a connection per request, so that requests are spread over the instances.
-    const headers = { 'content-type': 'application/json' };
-    const sent = request(url, { method: 'POST', agent: false, headers, signal });
-    sent.end(JSON.stringify(body));
-    const [response] = (await once(sent, 'response')) as [IncomingMessage];
-    const instance = String(response.headers['x-instance']);
-    return { status: response.statusCode!, body: await text(response), instance };
-  } catch {
-    return undefined;
-  }
+/**
+ * A connection that `node:cluster` has given to a paused or killed instance stays open without a response, like that of
+ * a request that waits for a lock. `Expect: 100-continue` tells them apart: an instance accepts the request at once,
+ * and only then receives its body. Until then, the request can be repeated early, because it cannot have run.
+ */
+async function postOnce(url: string, body: object, acceptTimeout: number, signal?: AbortSignal): Promise<Reply> {
+  const headers = { 'content-type': 'application/json', expect: '100-continue' };
+  // `agent: false` opens a connection per request, so that requests are spread over the instances.
+  const sent = request(url, { method: 'POST', agent: false, headers, timeout: acceptTimeout, signal });
+  let timeoutMessage = `timed out after ${acceptTimeout} ms, before an instance had accepted the request`;
+  sent.on('timeout', () => sent.destroy(new Error(timeoutMessage)));
+  sent.on('continue', () => {
+    timeoutMessage = `timed out after ${RESPONSE_TIMEOUT_MS} ms without a response`;
+    sent.setTimeout(RESPONSE_TIMEOUT_MS).end(JSON.stringify(body));
+  });
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    sent.on('response', resolve).on('error', reject);
+  });
+  return { status: response.statusCode!, body: await text(response), instance: String(response.headers['x-instance']) };
 }

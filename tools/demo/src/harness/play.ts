@@ -36,8 +36,8 @@ export interface Run {
   step(text: string): void;
   /** Reports changes to these locks and values during the run. */
   watch(subject: Watched): void;
-  /** @param timeout how long to wait for a response before retrying, in milliseconds */
-  post(path: string, body: object, timeout?: number): Promise<FinalReply>;
+  /** @param acceptTimeout how long to wait for an instance to accept the request before retrying, in milliseconds */
+  post(path: string, body: object, acceptTimeout?: number): Promise<FinalReply>;
 }
 
 export interface Watched {

@@ -1,4 +1,5 @@
 import type { LockService } from 'nestjs-distributed-lock';
+import { setMaxListeners } from 'node:events';
 import { post } from './client.js';
 import { canPause, type Cluster } from './cluster.js';
 import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo-contract.js';
@@ -94,6 +95,8 @@ export class PlayedDemo implements Demo {
     const tooLong = new Error(`${play.name}, ${protection}: the run did not end within ${RUN_TIMEOUT_MS / 1_000} s`);
     const limit = setTimeout(() => end.abort(tooLong), RUN_TIMEOUT_MS);
     const signal = AbortSignal.any([end.signal, this.#closed.signal, ...(given ? [given] : [])]);
+    // Every request in flight listens to it.
+    setMaxListeners(Infinity, signal);
     const reporter = new Reporter(locks, report);
     // Without instances, the run would wait forever for responses and ticks.
     const ignore = this.listen(({ type }) => {
@@ -105,8 +108,8 @@ export class PlayedDemo implements Demo {
       signal,
       step: (text) => report({ type: 'step', text }),
       watch: (watched) => reporter.watch(watched),
-      post: (path, body, timeout) => {
-        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { timeout, signal }));
+      post: (path, body, acceptTimeout) => {
+        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { acceptTimeout, signal }));
         // An aborted run does not await its pending requests.
         answer.catch(() => undefined);
         return answer;

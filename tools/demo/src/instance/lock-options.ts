@@ -9,7 +9,7 @@ import { createStore } from '../../../../sample-app/src/locks/lock-config.servic
 
 /** Much shorter than the default, so that the takeover from a killed holder is quick to watch. */
 export const LOCK_TTL_MS = 2_000;
-const WAIT_MS = 20_000;
+export const WAIT_MS = 20_000;
 
 /** Describes the settings that the figures of a scenario depend on. */
 export const settings = (...others: readonly string[]): string =>

@@ -1,15 +1,13 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import type { FinalReply } from '../harness/client.js';
+import { RESPONSE_TIMEOUT_MS, type FinalReply } from '../harness/client.js';
 import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
 
 const BUCKETS = 10;
 const HOLDER_TIMEOUT_MS = 5_000;
 const WARM_UP = 60;
-/** How long a buyer waits before retrying. A connection can be lost when its instance is killed. */
-const REQUEST_TIMEOUT_MS = 8_000;
 
 export const flashSale: Play = {
   name: 'flash-sale',
@@ -28,7 +26,7 @@ export const flashSale: Play = {
   fault: 'oversold',
   settings: settings(
     'a payment takes 10 ms',
-    `a buyer retries after ${REQUEST_TIMEOUT_MS / 1_000} s without a response`,
+    `a buyer retries after ${RESPONSE_TIMEOUT_MS / 1_000} s without a response`,
   ),
   figures: [
     { name: 'buyers', title: 'buyers' },
@@ -99,8 +97,7 @@ async function newItem({ db }: Run, strategy: string, stock: number): Promise<st
 }
 
 function buy(run: Run, item: string, strategy: string, buyers: number): Promise<FinalReply[]> {
-  const purchase = (): Promise<FinalReply> =>
-    run.post(`flash-sale/${item}/${strategy}`, { id: randomUUID() }, REQUEST_TIMEOUT_MS);
+  const purchase = (): Promise<FinalReply> => run.post(`flash-sale/${item}/${strategy}`, { id: randomUUID() });
   return Promise.all(Array.from({ length: buyers }, purchase));
 }
 

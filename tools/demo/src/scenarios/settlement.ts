@@ -40,7 +40,7 @@ export const settlement: Play = {
  */
 const OVERLAP_TIMEOUT_MS = 20_000;
 /** A short timeout, because the request may have gone to the paused instance. */
-const REQUEST_TIMEOUT_MS = 1_000;
+const ACCEPT_TIMEOUT_MS = 1_000;
 
 interface Settlement {
   readonly route: string;
@@ -58,7 +58,7 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
     locks: [`account:${account}`],
     data: async () => ({ vouchers: await vouchersOf(run, account) }),
   });
-  const settle = (timeout?: number): ReturnType<Run['post']> => run.post(`points/${route}/${account}`, {}, timeout);
+  const settle = (acceptTimeout?: number) => run.post(`points/${route}/${account}`, {}, acceptTimeout);
 
   const first = settle();
   const call = await run.partner.nextCall(run.signal);
@@ -67,7 +67,7 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
     run.cluster.pause(call.instance);
     run.step(`${call.instance} is paused`);
   }
-  const second = settle(pause ? REQUEST_TIMEOUT_MS : undefined);
+  const second = settle(pause ? ACCEPT_TIMEOUT_MS : undefined);
   const other = await secondCall(run, overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS);
   if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has expired`);
   // A visitor of the page may have killed the first holder.
