@@ -124,6 +124,19 @@ it('shows a visible error when all instances have exited, and links to the inspe
   expect((await fetch(await demo.inspector())).status).toBe(200);
 });
 
+it('hides an error when another scenario is opened, and when another tab starts a run', async () => {
+  const other = await open('transfer');
+  expect(await post('run', { scenario: 'none', protections: ['none'] })).toBe(202);
+  for (const tab of [page, other]) await tab.getByRole('alert').waitFor();
+  await openScenario(page, 'Settlement');
+  expect(await problem().isVisible()).toBe(false);
+  await startShortRun();
+  await free(page);
+  await other.locator('#rows tr:nth-child(3) .good').waitFor();
+  expect(await other.getByRole('alert').isVisible()).toBe(false);
+  await other.close();
+});
+
 it('while the store is switching, refuses actions and makes the inspector wait', async () => {
   expect(await post('store', { name: 'sqlite' })).toBe(202);
   const [inspector, ...statuses] = await Promise.all([
@@ -161,6 +174,8 @@ it('an open tab reconnects when the demo is restarted', async () => {
   await demo.stop();
   await page.getByText('The demo is not responding').waitFor();
   expect(await page.locator('#rows').isVisible()).toBe(true);
+  await openScenario(page, 'Cluster cron');
+  expect(await problem().isVisible()).toBe(true);
   demo = await DemoPage.start(new URL(demo.url).port);
   await problem().waitFor({ state: 'hidden' });
   await free(page);

@@ -57,12 +57,15 @@ function showState() {
 const ON = {
   state(event) {
     state = event;
+    if (event.waiting !== null) showProblem('');
     showState();
   },
   failed({ text }) {
     showProblem(`Error: ${text}`);
   },
   busy({ busy }) {
+    // Another tab may have started the run.
+    if (busy) showProblem('');
     state.busy = busy;
     requested = false;
   },
@@ -100,5 +103,9 @@ byId('all').addEventListener('click', () => {
   const possible = scenarioNow().protections.filter(({ unavailable }) => unavailable === undefined);
   void run(possible.map(({ name }) => name));
 });
-window.addEventListener('hashchange', show);
+window.addEventListener('hashchange', () => {
+  // Only a lost connection concerns every scenario.
+  if (events.readyState === EventSource.OPEN) showProblem('');
+  show();
+});
 show();
