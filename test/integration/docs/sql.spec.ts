@@ -14,6 +14,7 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { http1Platforms } from '../../support/nest/platforms.js';
 import { TestServices } from '../../support/test-services.js';
 import * as fencing from '../../../lib/fencing/index.js';
 
@@ -198,7 +199,7 @@ if (hasServer('postgres')) {
       });
     }
 
-    it('docs/safety.md: writes through another service, which refuses a stale caller', async () => {
+    it.each(http1Platforms)('docs/safety.md: a service on %s refuses a stale caller', async (_, platform) => {
       let isInternal = true;
       class InternalServiceGuard {
         canActivate = () => isInternal;
@@ -208,7 +209,7 @@ if (hasServer('postgres')) {
         controllers: Object.values(classes as Record<string, common.Type>),
         providers: [{ provide: DataSource, useValue: dataSource }],
       }).compile();
-      const app = module.createNestApplication({ logger: false });
+      const app = module.createNestApplication(platform.adapter(), { logger: false });
       cleanUps.push(() => app.close());
       await app.listen(0, '127.0.0.1');
       const url = `${await app.getUrl()}/accounts/1`;
