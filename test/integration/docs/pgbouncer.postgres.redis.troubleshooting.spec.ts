@@ -16,6 +16,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Redis } from 'ioredis';
 import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
 import pg from 'pg';
 import { from, mergeMap, race, throwError } from 'rxjs';
 import request from 'supertest';
@@ -42,6 +43,7 @@ import { examples, outputPattern } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from '../../support/nest/application.js';
+import { listen, watchDisconnects } from '../../support/nest/platforms.js';
 import { block, elapse, Gate, until } from '../../support/time.js';
 
 const HOLDER = 'web-1:4711';
@@ -196,6 +198,26 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       const { app, locks } = await startLocks({}, route());
       await locks.acquire(KEY);
       await post(app);
+    },
+  ],
+  [
+    /after its caller had gone/,
+    async () => {
+      @Controller()
+      class OrdersController {
+        @Post()
+        @DistributedLock(KEY, { wait: '5s' })
+        async pay() {}
+      }
+      const clock = manualClock();
+      const store = testLocks({ clock });
+      const { app } = await startLocks(store.options, { controllers: [OrdersController] });
+      const [url, disconnected, rival] = [await listen(app), watchDisconnects(app), store.contend(KEY, HOLDER)];
+      const sent = httpRequest(url, { method: 'POST', agent: false }).end();
+      await rival.met();
+      await Promise.all([once(sent.destroy(), 'error'), disconnected()]);
+      await clock.advance(5_000);
+      await until(() => printed.some((line) => line.includes('[LockInterceptor]')));
     },
   ],
   [/is plain text/, () => orderService('orderId')],
