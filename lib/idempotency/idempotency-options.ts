@@ -30,7 +30,7 @@ export interface IdempotencyOutcome {
 }
 
 export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
-  /** How long a result is kept and replayed to calls with the same key. @default '24h' */
+  /** How long a result is kept and replayed to calls with the same key, at most 365 days. @default '24h' */
   readonly retain?: Duration;
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process

@@ -65,8 +65,8 @@ const NOT_REPLAYABLE = '-';
 export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
   /**
-   * How long the record is valid. After that, the callback runs again for the same key. The default is longer than that
-   * of `@Idempotent()`, whose records may take memory in Redis.
+   * How long the record is valid, at most 365 days. After that, the callback runs again for the same key. The default
+   * is longer than that of `@Idempotent()`, whose records may take memory in Redis.
    * @default '30d'
    */
   readonly retain?: Duration;
