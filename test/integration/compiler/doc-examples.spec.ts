@@ -25,6 +25,7 @@ const GIVEN: Readonly<Record<string, string>> = {
     declare const logger: { warn(text: string): void };`,
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource;',
   'docs/zh/idempotency.md': 'declare const dataSource: DataSource;',
+  'docs/guides/inspector.md': 'declare class OperatorGuard { canActivate(): boolean }',
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
