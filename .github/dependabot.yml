@@ -51,6 +51,8 @@ updates:
       # These types must stay those of the oldest supported Node.js.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
+      # The tests show that this version runs a task in the async context of another.
+      - { dependency-name: p-limit, versions: ['>=4'] }
       # These versions need Node.js 22, but the tests also run on 20. `npm run test:latest` covers them.
       - { dependency-name: '@mikro-orm/*', versions: ['>=7'] }
       - { dependency-name: '@photostructure/sqlite', versions: ['>=2'] }

@@ -125,7 +125,8 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * - `<orderId>` or `<dto.items.0.id>`: a parameter name, with an optional property path
  * - `<0.id>`: a parameter position
  * - `<this.tenant>`: a property of the instance
- * - `<ctx.user.id>`: a property of the current request
+ * - `<ctx.user.id>`: a property of the current request. In a service, prefer a parameter, because a task of a shared
+ *   queue can run in the async context of another request
  *
  * A call fails with `LockContendedError` if the key is not free within `wait` (default 5 s), with
  * `LockUnavailableError` if the store cannot be reached, and with `LockKeyError` if a placeholder has no valid value.

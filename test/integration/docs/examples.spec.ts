@@ -50,6 +50,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
   '// src/': 'test/package/scaffold.redis.spec.ts',
+  pLimit: 'test/integration/docs/shared-queues.spec.ts',
   'inspector.controllers': 'test/integration/docs/inspector.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
   tsRestHandler: 'test/e2e/decorator.contracts.spec.ts',

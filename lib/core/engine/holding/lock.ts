@@ -14,7 +14,8 @@ export interface Lock extends AsyncDisposable {
   /**
    * A token that is greater than that of every earlier holder of the key, and fits a signed 64-bit column. With several
    * keys, it is the greatest of their tokens. Record it on the resource when you read, and require it when you write:
-   * see `fencedRow()` and `fencedKey()`.
+   * see `fencedRow()` and `fencedKey()`. A reentrant call that locks a further key can raise it, so a fenced write
+   * after such a call needs a new read.
    *
    * @throws LockOptionsError if the store issues no fencing tokens, if it issues them per key and the lock has several
    *   keys, or if locking is disabled
