@@ -86,6 +86,8 @@ it('shows who takes over from a holder that is killed, and lets a visitor kill a
   const film: Buffer[] = [];
   const rows = page.locator('#rows tr');
   await rows.nth(3).getByRole('button', { name: /^Run/ }).click();
+  // Until the run starts, the page may show the steps of an earlier sale.
+  await page.locator('tr.running').waitFor();
   await page.getByText('buyers for').waitFor();
   const takeover = /takes over the lock from the killed instance-\d+/;
   const takenOver = page.getByText(takeover);
