@@ -23,7 +23,7 @@ import { text } from 'node:stream/consumers';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockService, OnOneInstance, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
-import { classesOf, examples } from '../support/documentation.js';
+import { classesOf, exampleWith } from '../support/documentation.js';
 import { ErrorLog, keysOf, lockModule, stack } from '../support/nest/application.js';
 import { listen } from '../support/nest/platforms.js';
 import { Gate, until } from '../support/time.js';
@@ -225,7 +225,7 @@ it("the guide's handler passes the key and the client to an idempotent service",
   const contract = ts.router({
     createOrder: { method: 'POST', path: '/orders', body: ts.type<object>(), responses: { 201: ts.type<object>() } },
   });
-  const example = examples('ts').find(({ code }) => code.includes('tsRestHandler'))!;
+  const example = exampleWith('tsRestHandler');
   const { OrdersController, OrdersService } = await classesOf(example, { contract });
   const authenticate: CanActivate = {
     canActivate(context) {
@@ -249,7 +249,7 @@ it("the guide's handler passes the key and the client to an idempotent service",
 });
 
 it("oRPC reports contention inside a procedure as 500, and with the guide's module as 423", async () => {
-  const { ContractsModule } = await classesOf(examples('ts').find(({ code }) => code.includes('ORPCModule'))!);
+  const { ContractsModule } = await classesOf(exampleWith('ORPCModule'));
   const statuses: number[] = [];
   for (const modules of [[], [ContractsModule!]]) {
     await app?.close();

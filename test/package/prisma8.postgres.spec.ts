@@ -4,7 +4,7 @@ import { cpSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
-import { examples } from '../support/documentation.js';
+import { exampleWith } from '../support/documentation.js';
 import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
@@ -35,7 +35,7 @@ const DB = `
 
 beforeAll(async () => {
   await sandbox.install('.', [sandbox.tarball, ...PACKAGES]);
-  const { code } = examples('ts').find(({ code }) => code.includes("'./prisma/db.js'"))!;
+  const { code } = exampleWith("'./prisma/db.js'");
   const [imports, adapter, transaction] = code.split('\n\n');
   const accounts = `
     import { ConflictException } from '@nestjs/common';

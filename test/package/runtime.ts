@@ -2,7 +2,7 @@
 import { beforeAll, describe, expect, test } from '@jest/globals';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import ts from 'typescript';
-import { examples } from '../support/documentation.js';
+import { exampleWith } from '../support/documentation.js';
 import {
   nestPackages,
   nodePackage,
@@ -121,8 +121,7 @@ export function testTransactionsGuide(sandbox: Sandbox, nest: keyof typeof RUNNE
 
   test(`the unit test in transactions.md passes with ${runner}, and fails without the lock`, async () => {
     const folder = sandbox.path(`nest-${nest}/accounts`);
-    const block = (text: string) =>
-      examples('ts').find(({ file, code }) => file === 'docs/guides/transactions.md' && code.includes(text))!.code;
+    const block = (text: string) => exampleWith(text, 'docs/guides/transactions.md').code;
     const options = { module, target: ts.ScriptTarget.ES2022, experimentalDecorators: true };
     const write = (file: string, code: string) => writeFileSync(`${folder}/${file}`, ts.transpile(code, options));
     const runSpec = () => run(process.execPath, [sandbox.path('node_modules', args[0]!), ...args.slice(1)], folder);

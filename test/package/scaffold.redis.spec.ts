@@ -4,7 +4,7 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
-import { examples } from '../support/documentation.js';
+import { examples, exampleWith } from '../support/documentation.js';
 import { until } from '../support/time.js';
 import { ProcessGroup } from './process-group.js';
 import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from './project.js';
@@ -170,7 +170,7 @@ it("passes the scaffold's e2e test with the first recipe and no Redis only with 
   const guard = 'class SignatureGuard { canActivate = () => false; }\n';
   writeFileSync(sandbox.path('shop/src/payment.ts'), nest + guard + recipe);
   edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
-  const { code } = examples('ts').find(({ code }) => code.includes('overrideProvider(LOCK_MODULE_OPTIONS)'))!;
+  const { code } = exampleWith('overrideProvider(LOCK_MODULE_OPTIONS)');
   const [imports, statement] = code.split('\n\n');
   edit(spec, /const moduleFixture[^;]*;/, () => statement!, `${imports}\n`);
   await e2e();

@@ -42,6 +42,13 @@ export function examples(...languages: readonly string[]): readonly Example[] {
     .filter(({ language }) => languages.includes(language));
 }
 
+/** Returns the first TypeScript example that contains `text`, on `page` if one is given. */
+export function exampleWith(text: string, page?: string): Example {
+  const example = examples('ts').find(({ file, code }) => (page === undefined || file === page) && code.includes(text));
+  if (!example) throw new Error(`No example in ${page ?? 'the documentation'} contains "${text}"`);
+  return example;
+}
+
 export function blocksOf({ file, text }: { readonly file: string; readonly text: string }): Example[] {
   return [...text.matchAll(/^( *)```(\w+) *(.*)\n([^]*?)^ *```$/gm)].map((block) => {
     const [, indent, language, info, code] = block;

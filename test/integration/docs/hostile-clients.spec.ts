@@ -8,7 +8,7 @@ import { randomUUID } from 'node:crypto';
 import { interval, map } from 'rxjs';
 import request from 'supertest';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { classesOf, examples, importAll, importedNames, runnable } from '../../support/documentation.js';
+import { classesOf, examples, exampleWith, importAll, importedNames, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { keysOf, lockModule } from '../../support/nest/application.js';
 import { http1Platforms, listen } from '../../support/nest/platforms.js';
@@ -18,9 +18,6 @@ const HOLDER = 'web-1:4711';
 const cleanUps = useCleanUps();
 
 const SCOPE = { ...common, ...library };
-
-const exampleOf = (page: string, text: string) =>
-  examples('ts').find(({ file, code }) => file === page && code.includes(text))!;
 
 async function serve(controller: common.Type, ...filters: common.ExceptionFilter[]) {
   const locks = testLocks();
@@ -43,7 +40,7 @@ it('no example takes a key from a parameter of a request without a pipe', () => 
 });
 
 it.each(['docs/reference/keys.md', 'docs/zh/keys.md'])('%s: no spelling of a UUID avoids its lock', async (page) => {
-  const { locks, post } = await serve(runnable(exampleOf(page, 'coupon'), SCOPE) as common.Type);
+  const { locks, post } = await serve(runnable(exampleWith('coupon', page), SCOPE) as common.Type);
   const id = randomUUID();
   locks.contend(`coupon:${id}`);
   await post(`/coupons/${id.toUpperCase()}/redeem`).expect(423);
@@ -52,7 +49,7 @@ it.each(['docs/reference/keys.md', 'docs/zh/keys.md'])('%s: no spelling of a UUI
 
 it.each(['docs/reference/options.md', 'docs/zh/options.md'])('%s: the fallback hides the holder', async (page) => {
   const locks = testLocks();
-  const Reports = runnable(exampleOf(page, 'onContended: ('), SCOPE) as new () => {
+  const Reports = runnable(exampleWith('onContended: (', page), SCOPE) as new () => {
     report(id: number): Promise<string>;
   };
   const reports = withTestLocks(new Reports(), fakeLockService(locks.options));
@@ -66,7 +63,7 @@ it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
     @library.DistributedLock('internal-name')
     async pay(): Promise<void> {}
   }
-  const { BusyFilter } = await classesOf(exampleOf('docs/guides/nest.md', 'BusyFilter'), SCOPE);
+  const { BusyFilter } = await classesOf(exampleWith('BusyFilter', 'docs/guides/nest.md'), SCOPE);
   const { locks, post } = await serve(Orders, new BusyFilter!());
   locks.contend('internal-name', HOLDER);
   const { text } = await post('/').expect(409);
@@ -74,7 +71,7 @@ it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
 });
 
 it('nest.md: a feed keeps no key for a client that has left, before or after its turn', async () => {
-  const example = exampleOf('docs/guides/nest.md', "once(signal, 'abort')");
+  const example = exampleWith("once(signal, 'abort')", 'docs/guides/nest.md');
   const Feed = runnable(example, { ...SCOPE, ...(await importAll(importedNames(example.code))) }) as common.Type;
   common.Controller()(Feed);
   const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Feed] })

@@ -5,7 +5,7 @@ import { Test } from '@nestjs/testing';
 import type { IncomingMessage } from 'node:http';
 import request from 'supertest';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { classesOf, examples } from '../../support/documentation.js';
+import { classesOf, exampleWith } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from '../../support/nest/application.js';
 
@@ -24,7 +24,7 @@ class OrdersController {
 }
 
 it('inspector.md: exempts the inspector from a global guard, but not from its own guard', async () => {
-  const example = examples('ts').find(({ code }) => code.includes('inspector.controllers'))!;
+  const example = exampleWith('inspector.controllers');
   const { InspectorModule } = await classesOf(example, { OperatorGuard });
   const module = await Test.createTestingModule({
     imports: [lockModule(), InspectorModule!],

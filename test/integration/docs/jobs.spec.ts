@@ -15,7 +15,7 @@ import {
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 import { Gauge } from '../../support/nest/application.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
@@ -38,7 +38,7 @@ const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 
 /** Returns the classes of the example that contains `text`. Its store is in memory, so that time can be virtual. */
 function load(text: string, env = {}): Promise<Record<string, Type>> {
-  const example = examples('ts').find(({ file, code }) => file === 'docs/guides/jobs.md' && code.includes(text))!;
+  const example = exampleWith(text, 'docs/guides/jobs.md');
   const scope = { ...NEST, ...LOCKS, CronJob, redisStore: () => store, process: { env } };
   return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
 }

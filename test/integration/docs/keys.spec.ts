@@ -3,10 +3,10 @@ import { createHash } from 'node:crypto';
 import { inspect } from 'node:util';
 import { DistributedLock, lockKey } from '../../../lib/index.js';
 import { fakeLockService, withTestLocks } from '../../../lib/testing/index.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 
 const SECRET = 'a-refresh-token';
-const example = examples('ts').find(({ file, code }) => file === 'docs/reference/keys.md' && code.includes('sha256'))!;
+const example = exampleWith('sha256', 'docs/reference/keys.md');
 
 /** Returns the error of a contended call, as a logger prints it. */
 async function contendedError(code: string): Promise<string> {

@@ -4,14 +4,14 @@ import postgres from 'postgres';
 import { fencedRow } from '../../../lib/fencing/index.js';
 import { lockInTransaction, type SqlAdapter } from '../../../lib/transaction/index.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 
 const server = await sharedPostgres();
 const sql = postgres(server.url, { max: 1 });
 afterAll(() => sql.end().then(server.stop));
 
 it('the adapter locks, and stores JSON that is given as a string or as an object', async () => {
-  const example = examples('ts').find(({ code }) => code.includes("from 'postgres'"))!;
+  const example = exampleWith("from 'postgres'");
   const scope = { postgres: () => sql, lockInTransaction };
   const load = runnable({ ...example, code: `${example.code}return adapter;` }, scope);
   const adapter = await (load as () => Promise<(sql: postgres.Sql) => SqlAdapter>)();

@@ -3,7 +3,7 @@ import { Logger } from '@nestjs/common';
 import { DataSource, type QueryRunner } from 'typeorm';
 import { createLockService } from '../../../lib/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 
@@ -17,9 +17,7 @@ it('the migration recipe runs each migration once, also CREATE INDEX CONCURRENTL
   Logger.overrideLogger(false);
   const { url, stop } = await sharedPostgres();
   cleanUps.push(stop);
-  const example = examples('ts').find(
-    ({ file, code }) => file === 'docs/guides/recipes.md' && code.includes('function migrate('),
-  )!;
+  const example = exampleWith('function migrate(', 'docs/guides/recipes.md');
   const load = runnable({ ...example, code: `${example.code}return migrate;` }, { createLockService, postgresStore });
   const migrate = await (load as () => Promise<(dataSource: DataSource, connection: string) => Promise<void>>)();
 

@@ -13,7 +13,7 @@ import request from 'supertest';
 import { DataSource, type EntityManager } from 'typeorm';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { examples, exampleWith, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
@@ -298,7 +298,7 @@ describe('a transaction interceptor', () => {
 });
 
 it('reserve() locks a list of 50 items, and refuses a longer one before it takes a lock', async () => {
-  const example = examples('ts').find(({ code }) => code.includes('function reserve('))!;
+  const example = exampleWith('function reserve(');
   const scope = { ...common, lockInTransaction, lockKey };
   const reserve = await (
     runnable({ ...example, code: `${example.code}return reserve;` }, scope) as () => Promise<

@@ -13,7 +13,7 @@ import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { onceInTransaction } from 'nestjs-distributed-lock/transaction';
 import request from 'supertest';
 import { DataSource } from 'typeorm';
-import { classesOf, examples, runnable, type Example } from '../../support/documentation.js';
+import { classesOf, examples, exampleWith, runnable, type Example } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
@@ -45,12 +45,9 @@ afterAll(async () => {
 });
 
 /** Returns the first example of a guide that contains `text`. */
-const exampleOf = (guide: string, text: string) =>
-  examples('ts').find(({ file, code }) => file === `docs/guides/${guide}.md` && code.includes(text))!;
-
 /** Returns the classes of such an example. It gets nothing but its own imports. */
 function load(guide: string, text = ''): Promise<Record<string, Type>> {
-  const example = exampleOf(guide, text);
+  const example = exampleWith(text, `docs/guides/${guide}.md`);
   const code = example.code.replaceAll('redis://localhost:6379', redis.url);
   return classesOf({ ...example, code });
 }
@@ -139,7 +136,7 @@ it('idempotency.md: two instances share the records in the database of an inject
 
 it('idempotency.md: a payment that arrives before its order is applied when it is redelivered', async () => {
   await dataSource.query('CREATE TABLE orders (id int, paid boolean)');
-  const notify = await startCallback(exampleOf('idempotency', 'SET paid'));
+  const notify = await startCallback(exampleWith('SET paid', 'docs/guides/idempotency.md'));
   await notify({ orderId: 7 }).expect(404);
   await dataSource.query('INSERT INTO orders VALUES (7, false)');
   await notify({ orderId: 7 }, 'forged').expect(403);

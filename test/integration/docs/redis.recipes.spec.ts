@@ -29,7 +29,7 @@ import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { TestServices } from '../../support/test-services.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
@@ -59,12 +59,9 @@ afterAll(async () => {
   await server.stop();
 });
 
-const exampleWith = (text: string) =>
-  examples('ts').find(({ file, code }) => file === 'docs/guides/recipes.md' && code.includes(text))!;
-
 /** Returns the class of that name from the page. */
 async function classNamed(name: string): Promise<Type> {
-  const example = exampleWith(`class ${name} `);
+  const example = exampleWith(`class ${name} `, 'docs/guides/recipes.md');
   return (await (runnable(example, SCOPE) as () => Promise<Record<string, Type>>)())[name]!;
 }
 
@@ -176,7 +173,7 @@ describe('the optional lock', () => {
   afterEach(() => services.close());
 
   function loadRecipe() {
-    const example = exampleWith('function withOptionalLock');
+    const example = exampleWith('function withOptionalLock', 'docs/guides/recipes.md');
     const code = `${example.code.replace("'2s'", '0')}return withOptionalLock;`;
     type Recipe = (locks: LockService, key: string, work: () => Promise<unknown>) => Promise<unknown>;
     return (runnable({ ...example, code }, SCOPE) as () => Promise<Recipe>)();

@@ -23,7 +23,7 @@ import { Webhook } from 'standardwebhooks';
 import request from 'supertest';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { classesOf, examples } from '../../support/documentation.js';
+import { classesOf, exampleWith } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { Gate } from '../../support/time.js';
@@ -57,7 +57,7 @@ async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[])
   return app;
 }
 
-const guide = examples('ts').find(({ code }) => code.includes('standardwebhooks'))!;
+const guide = exampleWith('standardwebhooks');
 const config = { provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) };
 
 /** Starts an instance of the guide's example. */
@@ -98,7 +98,7 @@ it('a forged request neither blocks the payment nor receives its response', asyn
 it.each(['README.md', 'README-zh-CN.md'])(
   "%s: with the guide's guard, a forged notice is not recorded",
   async (page) => {
-    const example = examples('ts').find(({ file, code }) => file === page && code.includes('onPaid'))!;
+    const example = exampleWith('onPaid', page);
     const code = example.code.replace(/onPaid\(.*\{$/m, '$& await markPaid(event.id);');
     const { SignatureGuard } = await classesOf(guide);
     const given = { Body, Controller, Module, Post, UseGuards, SignatureGuard, markPaid };

@@ -8,7 +8,7 @@ import type { IncomingMessage } from 'node:http';
 import pLimit from 'p-limit';
 import request from 'supertest';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { classesOf, examples } from '../../support/documentation.js';
+import { classesOf, exampleWith } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { lockModule } from '../../support/nest/application.js';
 import { Gate, until } from '../../support/time.js';
@@ -17,11 +17,8 @@ type Limit = <T>(task: () => Promise<T>) => Promise<T>;
 
 const cleanUps = useCleanUps();
 
-const exampleOf = (text: string) =>
-  examples('ts').find(({ file, code }) => file === 'docs/guides/nest.md' && code.includes(text))!;
-
 async function boundLimit(): Promise<Limit> {
-  const { Limiter } = await classesOf(exampleOf('class Limiter'));
+  const { Limiter } = await classesOf(exampleWith('class Limiter', 'docs/guides/nest.md'));
   const limiter = new Limiter!() as { run: Limit };
   return (task) => limiter.run(task);
 }
@@ -37,13 +34,14 @@ async function start(metadata: ModuleMetadata = {}) {
     next();
   });
   cleanUps.push(() => app.close());
-  return app.listen(0, '127.0.0.1').then(() => app);
+  await app.listen(0, '127.0.0.1');
+  return app;
 }
 
 describe('the coupon of a user whose task is queued behind that of another', () => {
   /** Runs the example with `<user>` in its key and optionally another limiter, and returns whose coupon Bob gets. */
   async function couponOfBob(user: string, otherLimit?: Limit): Promise<string> {
-    const example = exampleOf('class CouponsService');
+    const example = exampleWith('class CouponsService', 'docs/guides/nest.md');
     const classes = await classesOf({ ...example, code: example.code.replace('<userId>', user) });
     const [service, type] = [classes.CouponsService!, classes.CampaignsController as Type<{ limit: Limit }>];
     const app = await start({ providers: [service], controllers: [type] });

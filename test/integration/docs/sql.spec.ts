@@ -9,7 +9,7 @@ import { LockErrorCode, lockKey, LockService } from '../../../lib/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
-import { examples, pages, runnable, statements, type Example } from '../../support/documentation.js';
+import { examples, exampleWith, pages, runnable, statements, type Example } from '../../support/documentation.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
@@ -140,8 +140,6 @@ if (hasServer('postgres')) {
 
   // examples.spec.ts runs all other examples.
   describe('an example that writes under a lock', () => {
-    const example = (file: string, containing: string): Example =>
-      examples('ts').find((block) => block.file === file && block.code.includes(containing))!;
     const locks = testLocks();
     const services = new TestServices();
     const rows = async (sql: string): Promise<unknown> => ((await databases.postgres(sql)) as pg.QueryResult).rows;
@@ -158,7 +156,11 @@ if (hasServer('postgres')) {
     describe('docs/guides/recipes.md: a long task', () => {
       type Recipe = new (...dependencies: unknown[]) => { recalculate(id: number): Promise<void> };
       async function recalculate(overrides: { computeBalance?: () => unknown } = {}): Promise<void> {
-        const classes = await run(example('docs/guides/recipes.md', 'fencedRow'), { DataSource, lockKey, LockService });
+        const classes = await run(exampleWith('fencedRow', 'docs/guides/recipes.md'), {
+          DataSource,
+          lockKey,
+          LockService,
+        });
         const { BalanceService } = classes as { BalanceService: Recipe };
         await Object.assign(new BalanceService(services.start(locks), dataSource), overrides).recalculate(1);
       }
@@ -181,7 +183,7 @@ if (hasServer('postgres')) {
     });
 
     it('docs/safety.md: writes the row', async () => {
-      await run(example('docs/safety.md', '(db, lock'), { db: dataSource, id: 1 });
+      await run(exampleWith('(db, lock', 'docs/safety.md'), { db: dataSource, id: 1 });
       expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
     });
 
@@ -194,7 +196,7 @@ if (hasServer('postgres')) {
           () => redis.quit(),
         );
         await redis.set('stock:42', 8);
-        await run(example('docs/safety.md', 'fencedKey'), { redis });
+        await run(exampleWith('fencedKey', 'docs/safety.md'), { redis });
         expect(await redis.mget('stock:42', '{stock:42}::fencing-token')).toEqual(['7', '5']);
       });
     }
@@ -204,7 +206,7 @@ if (hasServer('postgres')) {
       class InternalServiceGuard {
         canActivate = () => isInternal;
       }
-      const classes = await run(example('docs/safety.md', '@Controller'), { DataSource, InternalServiceGuard });
+      const classes = await run(exampleWith('@Controller', 'docs/safety.md'), { DataSource, InternalServiceGuard });
       const module = await Test.createTestingModule({
         controllers: Object.values(classes as Record<string, common.Type>),
         providers: [{ provide: DataSource, useValue: dataSource }],
@@ -213,7 +215,7 @@ if (hasServer('postgres')) {
       cleanUps.push(() => app.close());
       await app.listen(0, '127.0.0.1');
       const url = `${await app.getUrl()}/accounts/1`;
-      const caller = example('docs/safety.md', 'fencingHeaders');
+      const caller = exampleWith('fencingHeaders', 'docs/safety.md');
       await run(caller, { url });
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
       isInternal = false;

@@ -8,7 +8,7 @@ import { LeaderElection, LockModule, LockService, type LockStore } from '../../.
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { examples, runnable } from '../../support/documentation.js';
+import { exampleWith, runnable } from '../../support/documentation.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 
 export type Agent = keyof typeof AGENTS;
@@ -23,7 +23,7 @@ const noActivity = () => ({ sampled: [] as string[], dropped: 0 });
 let activity = noActivity();
 
 function runExample(containing: string, scope: Record<string, unknown>, ending = ''): Promise<unknown> {
-  const example = examples('ts').find(({ code }) => code.includes(containing))!;
+  const example = exampleWith(containing);
   return (runnable({ ...example, code: example.code + ending }, scope) as () => Promise<unknown>)();
 }
 

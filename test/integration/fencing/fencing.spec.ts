@@ -24,7 +24,7 @@ import {
   type SqlClient,
 } from '../../../lib/fencing/index.js';
 import { executorOf, type Executor } from '../../../lib/sql/executor.js';
-import { examples, runnable, type Example } from '../../support/documentation.js';
+import { exampleWith, runnable, type Example } from '../../support/documentation.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
 import { postgresOwners } from '../../support/orms/owners.mjs';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
@@ -368,7 +368,7 @@ for (const { name, connect, session, waiting } of servers.filter(({ available })
 }
 
 function fenceColumnExample(): Example {
-  const example = examples('ts').find(({ file, code }) => file === 'docs/safety.md' && code.includes('@Entity'))!;
+  const example = exampleWith('@Entity', 'docs/safety.md');
   return { ...example, code: `${example.code}return Account;` };
 }
 
