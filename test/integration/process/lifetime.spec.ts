@@ -31,6 +31,13 @@ it('a handle that is dropped without release() is reported, and its lock is kept
   });
 });
 
+it('the arguments of a call can be garbage-collected once it has ended, whatever its shape and its ending', async () => {
+  expect(JSON.parse(await outputOf('retention.process.ts', '--expose-gc'))).toEqual([
+    // A known limit: the step that never settles keeps its generator, and the generator its arguments.
+    'generator, after a lost lock, in work that hangs',
+  ]);
+});
+
 it('fakeLockService() keeps no process alive, not even with a lock that is never released', async () => {
   const script = `
       import { fakeLockService } from './lib/testing/index.ts';
