@@ -15,6 +15,7 @@ import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService, testLocks } from '../../lib/testing/index.js';
 import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { ErrorLog } from '../support/nest/application.js';
 import { elapse, Gate, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -308,6 +309,56 @@ describe('the start of an application with elections', () => {
 
   it.each([{ ttl: 'soon' }, { ttl: 0 }, { store: 1 }, { wait: 0 }])('is not reached with %j', (options) => {
     expect(() => leader(idle, 'feed', options)).toThrow('@LeaderElection("feed")');
+  });
+});
+
+describe('an election beside onApplicationBootstrap()', () => {
+  /** Starts an application that has a candidate, and a provider with this hook in the root or another module. */
+  async function start(hook: () => Promise<unknown>, where = 'root', candidates = [Feed]) {
+    const Hook = class {
+      onApplicationBootstrap = hook;
+    };
+    const feature = { module: class Feature {}, global: where === 'global', providers: where === 'root' ? [] : [Hook] };
+    const log = new ErrorLog();
+    const app = await Test.createTestingModule({
+      imports: [LockModule.forRoot(testLocks().options), feature],
+      providers: [...candidates, ...(where === 'root' ? [Hook] : [])],
+    })
+      .setLogger(log)
+      .compile();
+    const warnings = () => log.warnings.filter((line) => line.includes('onApplicationBootstrap()'));
+    return { app, started: app.init(), warnings };
+  }
+
+  it.each(['root', 'imported', 'global'])('begins only after the hook of the %s module', async (where) => {
+    const gate = new Gate();
+    const { app, started, warnings } = await start(() => gate.pass(), where);
+    apps.push(app);
+    await elapse(1_000);
+    const earlyTerms = app.get(Feed).terms.length;
+    gate.open();
+    await started;
+    await elapse(60_000);
+    expect([earlyTerms, app.get(Feed).terms.length, warnings()]).toEqual([0, 1, []]);
+  });
+
+  it('never begins if the hook throws, and warns if the process lives on', async () => {
+    const { app, started, warnings } = await start(() => elapse(10).then(() => Promise.reject(new Error('no cache'))));
+    await expect(started).rejects.toThrow('no cache');
+    await elapse(60_000);
+    expect([app.get(Feed).terms, warnings()]).toEqual([[], [expect.stringContaining('joins no election')]]);
+  });
+
+  it.each([
+    ['warns once of', [Feed], [expect.stringContaining('joins no election')]],
+    ['without a candidate, ignores', [], []],
+  ])('%s a hook that takes over 10 s', async (_, candidates, expected) => {
+    const { app, started, warnings } = await start(() => elapse(60_000), 'root', candidates);
+    apps.push(app);
+    await elapse(9_999);
+    expect(warnings()).toEqual([]);
+    await started;
+    expect(warnings()).toEqual(expected);
   });
 });
 

@@ -72,6 +72,7 @@ export const features: Group = (runNode, { nest, node }) => {
     ['a generator that is garbage-collected releases its lock', ['--expose-gc', 'dropped-generators.mjs']],
     ['locks are granted in every shutdown hook', ['shutdown.mjs']],
     ['the start-up warns only if Nest ignores the position of the hooks', ['hook-order.mjs']],
+    ['a leader is elected once, after the last bootstrap hook', ['leaders.mjs']],
     ["only the scheduler's own call claims a tick", ['jobs.mjs']],
     ['the dependency graph starts, or the error names the fix', ['injection.mjs']],
     ['an application that has failed to start affects no other', ['failed-start.mjs']],
