@@ -11,7 +11,7 @@ import {
   UseInterceptors,
   type INestApplication,
 } from '@nestjs/common';
-import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { once, type EventEmitter } from 'node:events';
 import { request as http1Request } from 'node:http';
@@ -236,6 +236,24 @@ describe.each(platforms)('on %s', (name, { adapter }) => {
     await until(() => keysOf(app).free(`file:${id}`));
     expect(started).toHaveLength(runs);
   });
+
+  if (name === 'Fastify') {
+    it.each([
+      ['still runs', 'no body', {}, 1],
+      ['does not start', 'an upload', { headers: { 'content-type': type }, payload: body }, 0],
+    ])('under inject(), a locked route %s if a timeout has responded to %s', async (_verb, _what, content, runs) => {
+      const id = `${(requests += 1)}`;
+      const free = await occupy('locked', id);
+      timeout = new Gate();
+      const response = (app as NestFastifyApplication).inject({ method: 'POST', url: `/locked/${id}`, ...content });
+      await until(async () => (await keysOf(app).waiting(`file:${id}`)) === 1);
+      timeout.open();
+      expect((await response).statusCode).toBe(408);
+      await free();
+      await until(() => keysOf(app).free(`file:${id}`));
+      expect(started).toHaveLength(runs);
+    });
+  }
 
   it('a route whose lock is disabled always runs', async () => {
     guard = new Gate();
