@@ -21,6 +21,15 @@ export const imported = LockModule.forRoot({ store });
 ${SUBPATHS.map((path, index) => `export * as subpath${index} from '${path}';`).join('\n')}
 `;
 
+const ZOOKEEPER_CLIENT = `
+import { zookeeperStore } from 'nestjs-distributed-lock/zookeeper';
+import { ACL, createClient, Id, Permission } from 'node-zookeeper-client';
+zookeeperStore({ client: createClient('zk:2181') });
+zookeeperStore({ connectionString: 'zk:2181', acl: [new ACL(Permission.ALL, new Id('auth', ''))] });
+// @ts-expect-error any object is not a client
+zookeeperStore({ client: {} });
+`;
+
 const COMPILERS = { 6: 'node_modules/typescript/bin/tsc', 7: 'node_modules/typescript7/bin/tsc' };
 
 interface Setup {
@@ -52,7 +61,7 @@ export function testTypes(majors: readonly NestMajor[]): void {
 
 function testOn(nest: NestMajor, sandbox: Sandbox): void {
   const project = () => sandbox.path(`nest-${nest}`);
-  beforeAll(() => sandbox.createProject(nest, [pinned('@types/node')]));
+  beforeAll(() => sandbox.createProject(nest, ['@types/node', '@types/node-zookeeper-client@latest'].map(pinned)));
 
   // Nest 12 is ESM only, and node16 does not let a CommonJS file import ESM.
   const setups = SETUPS.filter((setup) => nest < 12 || setup !== NODE16_CJS);
@@ -69,6 +78,10 @@ function testOn(nest: NestMajor, sandbox: Sandbox): void {
   test.each(ENTRY_POINTS)('an application can declare the options of $specifier as inferred types', (entry) =>
     compile(project(), NODENEXT, copiesOfOptions(entry)),
   );
+
+  // The library has declarations of its own for that client, which hide these from every other test.
+  test('the ZooKeeper store accepts a client and ACLs with the types of @types/node-zookeeper-client', () =>
+    compile(project(), NODENEXT, ZOOKEEPER_CLIENT));
 }
 
 /**
