@@ -1,0 +1,123 @@
+// Runs the README's examples on Bun and Deno, which imitate the modules of Node.js.
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { randomUUID } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import ts from 'typescript';
+import { freePort, isListening } from '../../../tools/servers/ports.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { ProcessGroup } from '../../package/process-group.js';
+import { nestPackages, pinned, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../../package/project.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { exampleWith } from '../../support/documentation.js';
+import { until } from '../../support/time.js';
+
+jest.setTimeout(TIMEOUT_MS);
+
+// The packages that `bun` and `deno` select from. Installing them directly needs no install script.
+const { platform, arch } = process;
+const BUN = {
+  name: 'Bun',
+  source: `@oven/bun-${platform}-${arch === 'arm64' ? 'aarch64' : arch}`,
+  binary: 'bin/bun',
+  flags: [],
+};
+const DENO = {
+  name: 'Deno',
+  source: `@deno/${platform}-${arch}${platform === 'linux' ? '-glibc' : ''}`,
+  binary: 'deno',
+  flags: ['run', '--allow-env', '--allow-net', '--allow-read', '--allow-sys'],
+};
+const RUNTIMES = [
+  { ...BUN, version: '1.3.14' },
+  { ...BUN, version: '1.5.0' },
+  { ...DENO, version: '2.8.3' },
+  { ...DENO, version: '2.9.6' },
+];
+
+const MAIN = `
+import 'reflect-metadata';
+import { NestFactory } from '@nestjs/core';
+import { AppModule } from './app.mjs';
+import { PaymentModule } from './payment.mjs';
+const app = await NestFactory.create({ module: class Shop {}, imports: [AppModule, PaymentModule] });
+await app.listen(process.env.PORT, '127.0.0.1');
+`;
+
+const sandbox = useSandbox();
+const cleanUps = useCleanUps();
+let redis: RedisServer;
+let postgres: PostgresServer;
+
+function compile(file: string, code: string): void {
+  const options = { target: ts.ScriptTarget.ES2022, experimentalDecorators: true, emitDecoratorMetadata: true };
+  writeFileSync(sandbox.path('nest-12', file), ts.transpile(code, options));
+}
+
+beforeAll(async () => {
+  [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
+  const binaries = RUNTIMES.map(
+    ({ name, source, version }) => `${name.toLowerCase()}-${version}@npm:${source}@${version}`,
+  );
+  await sandbox.install('runtimes', binaries);
+  await sandbox.createProject(12, [
+    ...nestPackages(12, 'platform-express', 'config'),
+    ...['ioredis', 'pg'].map(pinned),
+  ]);
+
+  const recipe = exampleWith('class PaymentModule', 'README.md')
+    .code.replace('redis://localhost:6379', redis.url)
+    .replace('// ship the order', 'return { event: event.id, shipment: crypto.randomUUID() }; //');
+  const imports = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';";
+  compile('payment.mjs', `${imports}\nclass SignatureGuard { canActivate = () => true; }\n${recipe}`);
+  // A shorter payment leaves the second request a margin within its `wait`.
+  compile('app.mjs', exampleWith('class AppModule', 'README.md').code.replace('3000', '1000'));
+  compile('main.mjs', MAIN);
+});
+afterAll(() => Promise.all([redis?.stop(), postgres?.stop()]));
+
+describe.each(RUNTIMES)('on $name $version', ({ name, version, binary, flags }) => {
+  const program = () => sandbox.path(`runtimes/node_modules/${name.toLowerCase()}-${version}`, binary);
+
+  /** Starts an instance, and returns a function that sends it a request. */
+  async function start() {
+    const port = await freePort();
+    const env = { ...USER_ENVIRONMENT, REDIS_URL: redis.url, PORT: String(port) };
+    const instance = new ProcessGroup(program(), [...flags, 'main.mjs'], { cwd: sandbox.path('nest-12'), env });
+    cleanUps.push(() => instance.stop('SIGKILL'));
+    await until(() => {
+      if (instance.isClosed) throw new Error(`The instance exited:\n${instance.log}`);
+      return isListening(port);
+    }, TIMEOUT_MS);
+    return async (path: string, body = {}) => {
+      const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
+      const response = await fetch(`http://127.0.0.1:${port}${path}`, request);
+      return { status: response.status, body: await response.text() };
+    };
+  }
+
+  it('two instances pay an order one after the other', async () => {
+    const instances = await Promise.all([start(), start()]);
+    const began = performance.now();
+    const responses = await Promise.all(instances.map((post) => post('/orders/7/pay')));
+    expect(responses).toEqual(Array(2).fill({ status: 201, body: '{"paid":7}' }));
+    // A slow machine cannot fail a lower bound.
+    expect(performance.now() - began).toBeGreaterThan(1_900);
+  });
+
+  it('an instance replays the responses that another has sent', async () => {
+    const [first, second] = await Promise.all([start(), start()]);
+    const events = Array.from({ length: 10 }, () => ({ id: randomUUID() }));
+    const responses = await Promise.all(events.map((event) => first('/payments', event)));
+    expect(responses).toEqual(events.map(({ id }) => ({ status: 201, body: expect.stringContaining(id) })));
+    expect(await Promise.all(events.map((event) => second('/payments', event)))).toEqual(responses);
+  });
+
+  it('onceInTransaction() replays bytes', async () => {
+    await run(program(), [...flags, 'once-in-transaction.mjs', postgres.url], sandbox.path('nest-12'));
+  });
+
+  it('is named in compatibility.md', () => {
+    expect(readFileSync('docs/reference/compatibility.md', 'utf8')).toMatch(new RegExp(`${name} .*${version}`));
+  });
+});
