@@ -17,10 +17,11 @@ const IN_FLIGHT = 2;
 
 interface Shop {
   readonly isLocked: boolean;
-  /** The number of locked jobs, which run one after the other. The first is running at the signal. */
-  readonly reports: number;
-  /** Whether the unlocked worker is paused in `onModuleDestroy()`. */
-  readonly pausesWorker?: boolean;
+  /**
+   * Whether a further job, and a call outside BullMQ, are running at the first `onModuleDestroy()`. The unlocked worker
+   * is then paused there, as the guide advises.
+   */
+  readonly hasFurtherJob: boolean;
 }
 
 /** Resolves to the status, or to `undefined` once the server has closed. */
@@ -60,7 +61,7 @@ export function testShutdown(majors: readonly NestMajor[]): void {
     const closed = once(child, 'close');
     const lines = new Set<string>();
     createInterface(child.stdout).on('line', (line) => lines.add(line));
-    await until(() => lines.has('started report-0') && lines.has('completed job-0'), 60_000);
+    await until(() => lines.has('ready') && lines.has('completed job-0'), 60_000);
 
     const statuses: number[] = [];
     for (;;) {
@@ -72,26 +73,34 @@ export function testShutdown(majors: readonly NestMajor[]): void {
     }
     expect(await closed).toEqual([null, 'SIGTERM']);
 
-    const created = statuses.flatMap((status, index) => (status === 201 ? [`request-${index}`] : []));
+    const requests = statuses.map((status, index) => ({ status, id: `request-${index}` }));
+    const lost = requests.filter(({ status, id }) => status !== 201 || !lines.has(`handled ${id}`));
+    // From 12.0.2, @nestjs/bullmq closes its workers in onModuleDestroy(), while the server still accepts requests.
+    // Even an idle worker takes some round trips for that.
+    const lostToBullmq = lost.filter(({ id }) => lines.has(`arrived while closing ${id}`));
     const completed = [...lines].flatMap((line) => /^completed (.*)/.exec(line)?.[1] ?? []);
-    const dropped = (ids: readonly string[]): number => ids.filter((id) => !lines.has(`handled ${id}`)).length;
     return {
-      lostRequests: dropped(created) + statuses.length - created.length,
-      lostJobs: dropped(completed),
-      isReportHandled: lines.has('handled report-0'),
+      lostRequests: lost.length - lostToBullmq.length,
+      lostJobs: completed.filter((id) => !lines.has(`handled ${id}`)).length,
+      hasBullmqLostRequests: lostToBullmq.length > 0,
+      isReportHandled: lines.has('handled report'),
     };
   }
 
-  describe.each(majors)('SIGTERM during a job on Nest %d', (nest) => {
+  describe.each(majors)('SIGTERM on Nest %d', (nest) => {
     it.each([
-      ['without the package', { isLocked: false, reports: 1 }],
-      ['with a locked job', { isLocked: true, reports: 1 }],
-      ['with a further locked job, if its worker is paused', { isLocked: true, reports: 2, pausesWorker: true }],
-    ])('loses no unlocked work %s', async (_, shop) => {
-      const { lostRequests, lostJobs, isReportHandled } = await terminate(nest, shop);
-      expect(lostRequests).toBeLessThanOrEqual(IN_FLIGHT);
-      expect(lostJobs).toBeLessThanOrEqual(IN_FLIGHT);
-      if (shop.isLocked) expect(isReportHandled).toBe(true);
+      ['a job', false],
+      ['a job and a further one', true],
+    ])('during %s, loses no more unlocked work than without the package', async (_, hasFurtherJob) => {
+      const plain = await terminate(nest, { isLocked: false, hasFurtherJob });
+      const locked = await terminate(nest, { isLocked: true, hasFurtherJob });
+      for (const { lostRequests, lostJobs } of [plain, locked]) {
+        expect(lostRequests).toBeLessThanOrEqual(IN_FLIGHT);
+        expect(lostJobs).toBeLessThanOrEqual(IN_FLIGHT);
+      }
+      // Without a job to wait for, it is chance whether a request arrives while the workers close.
+      if (hasFurtherJob) expect(locked.hasBullmqLostRequests).toBe(plain.hasBullmqLostRequests);
+      expect(locked.isReportHandled).toBe(true);
     });
   });
 }
