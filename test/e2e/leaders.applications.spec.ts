@@ -8,7 +8,6 @@ import { LeaderElection } from '../../lib/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
-import { nextTurn, until } from '../support/time.js';
 
 const cleanUps = useCleanUps();
 
@@ -55,7 +54,5 @@ const APPLICATIONS: Record<string, (root: DynamicModule) => Promise<INestApplica
 it.each(Object.entries(APPLICATIONS))('%s campaigns once, and is elected', async (_, start) => {
   const app = await start({ module: class AppModule {}, imports: [lockModule()], providers: [Feed] });
   cleanUps.push(() => app.close());
-  await until(() => app.get(Feed).terms > 0);
-  await nextTurn();
   expect([app.get(Feed).terms, await keysOf(app).waiting('feed')]).toEqual([1, 0]);
 });

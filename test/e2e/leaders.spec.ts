@@ -113,6 +113,14 @@ describe('@LeaderElection', () => {
     expect(b.get(Feed).ended).toBeGreaterThan(0);
   });
 
+  it('has elected its leader on testLocks() when init() returns', async () => {
+    const imports = [LockModule.forRoot(testLocks().options)];
+    const app = await Test.createTestingModule({ imports, providers: [Feed] }).compile();
+    apps.push(app);
+    await app.init();
+    expect(app.get(Feed).terms).toHaveLength(1);
+  });
+
   it('providers of one election lead together', async () => {
     @Injectable()
     @LeaderElection('feed', { ttl: '300ms' })

@@ -38,6 +38,5 @@ const imports = [
   slow({ global: true }),
 ];
 const app = await NestFactory.createApplicationContext(slow({ imports }), { logger: false, abortOnError: false });
-await sleep(20);
-await app.close();
 assert.deepEqual(elected, [{ pendingHooks: 0 }]);
+await app.close();
