@@ -104,7 +104,7 @@ const sent: Order[] = [];
 
 const app = await NestFactory.create(AppModule, { logger: false, abortOnError: false });
 app.use((request: Request, response: ServerResponse, next: () => void) => {
-  // Node caches that header for a second, with a timer in the async context of the request.
+  // Node caches the Date header for a second, with a timer in the async context of the request.
   response.sendDate = false;
   request.order = sent.pop()!;
   context.run(request.order, next);
