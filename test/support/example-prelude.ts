@@ -51,6 +51,7 @@ export {
   LockKey,
   LockModule,
   LockService,
+  LeaderElection,
   OnOneInstance,
   WithoutOverlapping,
   type Lock,

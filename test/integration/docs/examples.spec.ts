@@ -45,7 +45,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/stores': 'test/integration/stores and test/integration/pools: they have clients of all kinds',
   'docs/zh/redis.md': 'the same',
   'docs/zh/mysql.md': 'the same',
-  'docs/guides/production.md': 'it listens on a fixed port, and installs signal handlers',
+  'docs/guides/production.md': 'it listens on a fixed port; postgres.redis.running-system.spec.ts runs its procedures',
   'docs/zh/production.md': 'the same',
   'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
@@ -79,7 +79,6 @@ const cleanUps: (() => unknown)[] = [];
 let modules: DynamicModule[] = [];
 let dataSource: DataSource;
 let redisUrl = 'redis://localhost:6379';
-let postgresUrl: string;
 
 beforeAll(async () => {
   if (!hasServer('redis')) return;
@@ -91,7 +90,6 @@ beforeAll(async () => {
   if (!hasServer('postgres')) return;
   const postgres = await sharedPostgres();
   cleanUps.push(() => postgres.stop());
-  postgresUrl = postgres.url;
   const setUp = await new DataSource({ type: 'postgres', url: postgres.url }).initialize();
   await setUp.query('DROP SCHEMA IF EXISTS examples CASCADE; CREATE SCHEMA examples');
   await setUp.destroy();
@@ -151,8 +149,6 @@ function declared(locks: LockService): Record<string, unknown> {
       id: 1,
       from: 1,
       to: 2,
-      url: redisUrl,
-      connection: postgresUrl,
     },
     ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
   };
@@ -240,10 +236,7 @@ it.each(withServers.map((example) => ({ example, place: `${example.file}:${examp
   '$place',
   async ({ example }) => {
     const code = example.code.replaceAll('redis://localhost:6379', redisUrl);
-    const scope = await scopeOf(
-      { ...example, code },
-      fakeLockService({ stores: { default: memoryStore(), old: memoryStore() } }),
-    );
+    const scope = await scopeOf({ ...example, code }, fakeLockService());
     for (const fragment of fragments({ ...example, code })) {
       const made: Runnable = compiled(fragment, scope);
       if (fragment.kind === 'members') await callMethods(made as new () => object, fragment.body, scope);

@@ -10,6 +10,8 @@ export interface RedisServerOptions {
   readonly args?: readonly string[];
   /** The path of the binary. Default: `redis-server`. */
   readonly binary?: string | undefined;
+  /** The path of a redis.conf, which replaces the default settings for persistence. */
+  readonly configFile?: string;
   /** Keeps the data over a restart. */
   readonly persist?: boolean;
   /** Files of a certificate: the server then speaks TLS only. */
@@ -39,9 +41,10 @@ export class RedisServer extends TestServer {
 
   /** Starts it again, on the same port, after {@link kill}. */
   async run(): Promise<void> {
-    const { args = [], persist = false, binary = 'redis-server' } = this.options;
+    const { args = [], persist = false, binary = 'redis-server', configFile } = this.options;
     const data = persist ? ['--appendonly', 'yes', '--appendfsync', 'always'] : ['--save', '', '--appendonly', 'no'];
-    const all = [...this.#listening(), '--bind', '127.0.0.1', '--dir', this.folder, ...data, ...args];
+    const settings = configFile === undefined ? data : [configFile];
+    const all = [...settings, ...this.#listening(), '--bind', '127.0.0.1', '--dir', this.folder, ...args];
     this.process = new ServerProcess(binary, all);
     await this.process.until((output) => /Ready to accept connections/.test(output));
   }

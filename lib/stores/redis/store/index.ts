@@ -22,8 +22,8 @@ export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
  *
  * Redis replicates asynchronously, so a lock may be granted twice around a failover. {@link
  * RedisStoreOptions.waitReplicas} makes that rare; where it matters, have the resource check the fencing token. Tokens
- * increase across all keys of a prefix, or in a cluster across the keys of a hash slot. Set `maxmemory-policy` to
- * `noeviction`, because any other policy may evict a held lock.
+ * increase across all keys of a prefix, or in a cluster across the keys of a hash slot. Use a server whose
+ * `maxmemory-policy` is `noeviction`, not a cache, which may evict a held lock.
  *
  * The guide "Hosted services" lists the permissions that the Redis user needs.
  *
