@@ -50,7 +50,7 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
  * ```ts
  * const account = fencedRow<Account>(dataSource, lock, { table: 'account', where: { id } });
  * const row = await account.read(['balance']);
- * if (row) await account.update({ balance: row.balance + 10 });
+ * if (row) await account.update({ balance: Number(row.balance) + 10 });
  * ```
  * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
  * @see https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html

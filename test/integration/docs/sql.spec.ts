@@ -23,7 +23,8 @@ type Run = (sql: string, values?: readonly unknown[]) => Promise<{ readonly rowC
 
 /** What the pages take for granted. */
 const TABLES = [
-  'CREATE TABLE account (id int PRIMARY KEY, balance int NOT NULL, fence bigint)',
+  // The driver returns a bigint as a string, which an example must convert before it adds to it.
+  'CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL, fence bigint)',
   'CREATE TABLE item (id int PRIMARY KEY, stock int NOT NULL)',
   'CREATE TABLE orders (id int PRIMARY KEY, paid boolean)',
   'CREATE TABLE report (total int)',
@@ -130,9 +131,9 @@ if (hasServer('postgres')) {
     const block = sqlBlocks.find(({ file }) => file === 'docs/safety.md')!;
     const [read, write] = statements(block.code) as [string, string];
     await databases.postgres('TRUNCATE account; INSERT INTO account (id, balance) VALUES (1, 100)');
-    expect(await databases.postgres(read, [1, 41])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(read, [1, 41])).toMatchObject({ rows: [{ balance: '100' }] });
     expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 0 });
-    expect(await databases.postgres(read, [1, 42])).toMatchObject({ rows: [{ balance: 100 }] });
+    expect(await databases.postgres(read, [1, 42])).toMatchObject({ rows: [{ balance: '100' }] });
     expect(await databases.postgres(read, [1, 41])).toMatchObject({ rowCount: 0 });
     expect(await databases.postgres(write, [1, 41, 110])).toMatchObject({ rowCount: 0 });
     expect(await databases.postgres(write, [1, 42, 110])).toMatchObject({ rowCount: 1 });
@@ -168,7 +169,7 @@ if (hasServer('postgres')) {
       it('writes', async () => {
         await recalculate();
         expect(await rows('SELECT balance, fence FROM account')).toEqual([
-          { balance: 110, fence: String(locks.taken[0]!.fencingToken) },
+          { balance: '110', fence: String(locks.taken[0]!.fencingToken) },
         ]);
       });
 
@@ -178,13 +179,13 @@ if (hasServer('postgres')) {
         await expect(recalculate({ computeBalance })).rejects.toMatchObject({
           code: LockErrorCode.Fenced,
         });
-        expect(await rows('SELECT balance FROM account')).toEqual([{ balance: 100 }]);
+        expect(await rows('SELECT balance FROM account')).toEqual([{ balance: '100' }]);
       });
     });
 
     it('docs/safety.md: writes the row', async () => {
       await run(exampleWith('(db, lock', 'docs/safety.md'), { db: dataSource, id: 1 });
-      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
+      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: '110', fence: '5' }]);
     });
 
     if (hasServer('redis')) {
@@ -220,7 +221,7 @@ if (hasServer('postgres')) {
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
       isInternal = false;
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 2n ** 62n } })).rejects.toThrow('status 403');
-      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: 110, fence: '5' }]);
+      expect(await rows('SELECT balance, fence FROM account')).toEqual([{ balance: '110', fence: '5' }]);
     });
   });
 }

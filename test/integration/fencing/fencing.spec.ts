@@ -409,6 +409,18 @@ if (hasServer('postgres')) {
     expect(await source.query('SELECT fence FROM account')).toEqual([{ fence: String(token) }]);
   });
 
+  it('the documented entity keeps a fenced deposit when TypeORM saves a stale copy', async () => {
+    const load = runnable(fenceColumnExample(), { Column, Entity, PrimaryColumn });
+    const Account = await (load as () => Promise<new () => { id: number; balance: number }>)();
+    const source = await typeorm({ type: 'postgres', url: postgresUrl, entities: [Account] });
+    const bank = sqlBank(executor(source));
+    await bank.reset();
+    const stale = await source.manager.findOneByOrFail(Account, { id: 1 });
+    await depositInRow(source, NEW, 10);
+    await source.manager.save(stale);
+    expect(await bank.balance()).toBe(110);
+  });
+
   describe('fencedRow() with read replicas', () => {
     async function readsFromPrimary(db: unknown): Promise<void> {
       await sqlBank(executor(await pgClient())).reset();
