@@ -26,7 +26,7 @@ Commands:
 
 Options:
   --url URL       the server: redis://…, postgres://…, mysql://…, mongodb://…, sqlite:FILE, etcd://host:port,
-                  zookeeper://host:port
+                  etcds://host:port (TLS), zookeeper://host:port
                   Default: the environment variable LOCK_URL
   --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
   --limit N       list: the maximum number of keys. Default 100

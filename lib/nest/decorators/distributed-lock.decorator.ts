@@ -136,6 +136,8 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  *   that returns the key or keys for the method's arguments
  * @param options overrides for the module's defaults
  * @throws LockKeyError, LockOptionsError when the class is defined, if the key or the options are invalid
+ * @experimental On a method that returns an async iterable, such as an async generator, its behaviour can change in any
+ *   release. It is stable on other methods.
  * @example
  * ```ts
  * @DistributedLock('order:<orderId>', { wait: '10s' })

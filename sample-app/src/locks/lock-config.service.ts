@@ -16,8 +16,8 @@ export class LockConfigService implements LockOptionsFactory {
       store: createStore(this.config.get('LOCKS', { infer: true })),
       ttl: this.config.get('LOCK_TTL', { infer: true }),
       instance: this.config.get('INSTANCE', { infer: true }),
-      // A request that waits longer than this is rejected with 423 Locked.
-      wait: '20s',
+      // A request that waits longer than this is rejected with 423 Locked. Keep it below shutdownTimeout (8 s).
+      wait: '5s',
     };
   }
 }
