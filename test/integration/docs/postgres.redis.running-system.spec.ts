@@ -3,21 +3,19 @@ import { describe, expect, it } from '@jest/globals';
 import { Injectable, type DynamicModule, type Type } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { execFile } from 'node:child_process';
 import { appendFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { DistributedLock, LeaderElection, LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { binary } from '../../../tools/servers/binaries.mjs';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { serverStarter, useCleanUps, useServer } from '../../support/clean-ups.js';
 import { examples, exampleWith, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { Gauge } from '../../support/nest/application.js';
+import { runRedisCli } from '../../support/stores/redis/redis-cli.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
 
@@ -33,10 +31,7 @@ describe('turning on appendonly', () => {
     // Writing a key takes 0.3 s, so that the file is incomplete unless the procedure waits for it.
     await writeFile(configFile, 'rdb-key-save-delay 300000\n');
     const server = await serverStarter(cleanUps)(RedisServer.start({ configFile }));
-    const shell = async (script: string): Promise<string> => {
-      const aimed = script.replaceAll('redis-cli', `"$0" -p ${server.port}`);
-      return (await promisify(execFile)('sh', ['-c', aimed, binary('redis-cli')])).stdout.trim();
-    };
+    const shell = (script: string) => runRedisCli(server.port, script);
     await shell('redis-cli SET before 1; redis-cli SAVE');
     return { server, configFile, shell };
   }

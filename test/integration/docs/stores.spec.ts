@@ -6,8 +6,6 @@ import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
 import { MongoClient } from 'mongodb';
 import mysql from 'mysql2/promise';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { IdempotencyModule, Idempotent, type RecordStore } from '../../../lib/idempotency/index.js';
 import { LockModule, type LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
@@ -18,7 +16,7 @@ import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
@@ -29,6 +27,7 @@ import { useCleanUps, useServer } from '../../support/clean-ups.js';
 import { cliOutput } from '../../support/cli.js';
 import { examples, statements } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { runRedisCli } from '../../support/stores/redis/redis-cli.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
@@ -125,10 +124,9 @@ describeOn(
     });
 
     it('deletes one record', () =>
-      expectDeletion(redisRecords({ url: server().url, ...TIMEOUTS }), linesOf(documented('sh')), async (command) => {
-        const script = command.replace('redis-cli', `"$0" -p ${server().port}`);
-        return linesOf((await promisify(execFile)('sh', ['-c', script, binary('redis-cli')])).stdout);
-      }));
+      expectDeletion(redisRecords({ url: server().url, ...TIMEOUTS }), linesOf(documented('sh')), async (command) =>
+        linesOf(await runRedisCli(server().port, command)),
+      ));
   },
 );
 
