@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { hasMethod } from '../../core/options/index.js';
+import { section } from '../../utils/pages.js';
 import { has, type Client, type Statement } from './common/client.js';
 import { callbackOf, hidesSettings, notATransaction, unknownVersion } from './common/unusable.js';
 
@@ -49,6 +50,6 @@ export function refusePrisma8(db: unknown): undefined {
   throw new LockOptionsError(
     'A client or transaction of Prisma 8 cannot be passed directly. Give a store the URL of the database, ' +
       'lockInTransaction() and onceInTransaction() an adapter, and fencedRow() a pool of pg, outside any transaction. ' +
-      'See "Prisma" in docs/guides/sql-libraries.md of nestjs-distributed-lock.',
+      `See ${section('Prisma', 'guides/sql-libraries.md')}.`,
   );
 }

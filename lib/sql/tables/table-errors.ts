@@ -1,5 +1,6 @@
 import type { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
+import { section } from '../../utils/pages.js';
 import type { TableFault, TableSet } from './declaration.js';
 
 /** The user of a set of tables, for error messages. */
@@ -41,7 +42,7 @@ export function recreatedWarning({ callSite, set }: TableUser, objects: string):
   return (
     `${callSite} has recreated ${objects}, which disappeared while the store was running. ${consequence}. ` +
     "The likely cause is an ORM's schema tool or generated migration, which drops tables that have no entity. " +
-    'To exclude them, see "Schema tools" in docs/guides/sql-libraries.md of nestjs-distributed-lock.'
+    `To exclude them, see ${section('Schema tools', 'guides/sql-libraries.md')}.`
   );
 }
 

@@ -1,5 +1,6 @@
 // The messages for an object of a supported library that cannot be used.
 import { LockOptionsError } from '../../../core/errors/index.js';
+import { section } from '../../../utils/pages.js';
 import type { UnusableReason } from './client.js';
 
 export const notATransaction = (instead: string): UnusableReason =>
@@ -17,8 +18,7 @@ export const OTHER_SQLITE: UnusableReason =
   ' on an SQLite driver that the store does not use. Pass filename, with a file of its own';
 
 /** The last sentence of each error that a mocked client can cause. */
-export const MOCK_ADVICE =
-  'If this is a mock, see "Database clients" in docs/guides/testing.md of nestjs-distributed-lock';
+export const MOCK_ADVICE = `If this is a mock, see ${section('Database clients', 'guides/testing.md')}`;
 
 /** Creates the error for a missing private member. PRIVATE-APIS.md lists the members. */
 export function unknownVersion(library: string, testedVersion: string): LockOptionsError {
