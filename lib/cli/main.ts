@@ -136,6 +136,20 @@ function isMissingClient({ cause }: LockOptionsError): boolean {
   return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
 }
 
+/** A store's advice to pass a client, which only an application can follow, and what applies to this tool instead. */
+const CLIENT_ADVICE = [
+  [/, or pass a (client|pool of it)/, ''],
+  [
+    /Pass a (Cluster|client that has it)\b.*/,
+    'This tool takes no client. Use LockService or the inspector in the application.',
+  ],
+  [/For Sentinel, .*/, 'For Sentinel, pass the URL of the current primary)'],
+] as const;
+
+function withoutClientAdvice(message: string): string {
+  return CLIENT_ADVICE.reduce((text, [advice, instead]) => text.replace(advice, instead), message);
+}
+
 function checkOptions(command: Command, names: readonly string[]): void {
   for (const [index, name] of names.entries()) {
     if (!OPTIONS_BY_COMMAND[command].includes(name))
@@ -317,7 +331,7 @@ main(process.argv.slice(2)).then(
   (status) => (process.exitCode = status),
   (error: unknown) => {
     const { code } = error as NodeJS.ErrnoException;
-    const message = detailOf(error);
+    const message = withoutClientAdvice(detailOf(error));
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
     console.error(usage ? `${message}\n\n${USAGE}` : message);
     process.exitCode = usage || error instanceof LockOptionsError || error instanceof LockKeyError ? 2 : 1;

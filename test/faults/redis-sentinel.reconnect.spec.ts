@@ -3,6 +3,7 @@ import { Redis, type RedisOptions } from 'ioredis';
 import type { LockStore, StoreHold } from '../../lib/core/contract/index.js';
 import { redisRecords, redisStore } from '../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
+import { cliOutput } from '../support/cli.js';
 import { createClient } from '../support/stores/redis/node-redis.js';
 import { NEVER, take } from '../support/stores/requests.js';
 import { ask } from '../../tools/servers/redis/redis-sentinel-ask.js';
@@ -36,6 +37,12 @@ test.each(['', '/1'])('the address of a sentinel with the path "%s" is refused w
     cleanUps.push(() => store.close());
     await expect(store.open()).rejects.toThrow(/is a Sentinel.*new Redis\(\{ sentinels, name \}\)/);
   }
+});
+
+test('the command line advises the URL of the primary instead of a client', async () => {
+  await expect(cliOutput('list', '--url', `redis://127.0.0.1:${first!.port}`)).rejects.toThrow(
+    /is a Sentinel.*URL of the current primary/,
+  );
 });
 
 test('a store opens although the first sentinel does not reply', async () => {

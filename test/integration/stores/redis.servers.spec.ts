@@ -6,6 +6,7 @@ import type { LockMode, LockStore, RecordStore, StoreHold } from '../../../lib/c
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { storeOpener } from '../../support/clean-ups.js';
+import { cliOutput } from '../../support/cli.js';
 import { clientFamilies, clientFamily, type TestClient } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
@@ -105,6 +106,10 @@ describe('one address that enforces hash slots', () => {
         retryable: false,
         message: expect.stringMatching(/one of several nodes of a cluster.*(Pass a Cluster|use redisStore)/),
       });
+    });
+
+    it('is refused by the command line, which advises no client', async () => {
+      await expect(cliOutput('list', '--url', node.server.url)).rejects.toThrow('(MOVED). This tool takes no client');
     });
   });
 });

@@ -29,6 +29,6 @@ for (const [client, url, options = '{}'] of [
 ]) {
   const { status, stderr } = run('list', '--url', url, '--options', options);
   assert.match(stderr, new RegExp(`install ${client}`, 'i'));
-  assert.doesNotMatch(stderr, /table or collection/);
+  assert.doesNotMatch(stderr, /table or collection|pass a/);
   assert.equal(status, 2);
 }
