@@ -76,7 +76,7 @@ export async function lockInTransaction(
   if (session.dialect === 'sqlite') {
     throw optionError(
       callSite,
-      'tx is a transaction of SQLite, which locks the whole file and no single key. Open it with BEGIN IMMEDIATE, and leave this call out',
+      'tx is a transaction of SQLite, which locks the whole file and no single key. Put @DistributedLock() or withLock() around the whole transaction instead, with one key for all transactions that share a connection, as those of TypeORM do',
     );
   }
   const fencingToken = await lockInSession(session, key, readTransactionOptions(options, session, callSite));

@@ -6,6 +6,7 @@ import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { engineHazard } from '../sql/tables/mysql-ddl.js';
+import { section } from '../utils/pages.js';
 import {
   deadlock,
   LockTransactionError,
@@ -126,7 +127,8 @@ function explain(
   if (errno === NOT_PREPARED) {
     return optionError(
       settings.callSite,
-      "tx prepares its statements, and MySQL does not prepare SAVEPOINT. Send them as text (with Prisma's adapter-mariadb: useTextProtocol: true)",
+      'tx prepares its statements, and MySQL does not prepare SAVEPOINT. Run this transaction on a second client that sends them as text. ' +
+        `With Prisma, that is useTextProtocol: true, which changes the arithmetic of decimals: see ${section('Prisma 7', 'guides/sql-libraries.md')}`,
       error,
     );
   }

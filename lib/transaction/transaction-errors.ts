@@ -60,8 +60,8 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
 export function notInTransaction(callSite: string, key: string, begin: string, cause: unknown): LockOptionsError {
   return optionError(
     callSite,
-    `tx is not in a transaction, so the lock on "${key}" would end at once. Run ${begin} first, ` +
-      'or pass the transaction that your library opened',
+    `tx is not in a transaction, so the lock on "${key}" would end at once. Pass the transaction that your library opened, ` +
+      `or run ${begin} first, on a connection that no other request uses`,
     cause,
   );
 }

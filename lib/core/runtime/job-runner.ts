@@ -1,3 +1,4 @@
+import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
 import type { Backend } from '../engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
 import type { JobSettings } from '../jobs/job.js';
@@ -44,7 +45,7 @@ export class JobRunner {
           : '';
       const warning =
         "the claim of a job's tick ends with the session that made it. If an instance stops or disconnects just after a " +
-        `tick, one whose clock is behind can run that tick again. To rule this out, ${firstStep}give jobs a Redis store or an SQL store.`;
+        `tick, one whose clock is behind can run that tick again. To rule this out, ${firstStep}give jobs a Redis store or an SQL store. ${BEFORE_CHANGING_STORE}.`;
       runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
     }
     return backend;

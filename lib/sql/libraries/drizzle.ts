@@ -46,7 +46,7 @@ export function drizzle(db: unknown, recognize: Recognize): Client | undefined {
     transaction() {
       if (kind === 'SQLiteSyncDialect') {
         if (isTransaction)
-          return " that is synchronous, and ends at the first await. Run db.run('BEGIN IMMEDIATE'), and pass db";
+          return " that is synchronous, and ends at the first await. Run db.run('BEGIN IMMEDIATE') on a connection that no other request uses, and pass that db";
         return sqlite(db.$client)?.transaction() ?? { connection: db, origin: dialect, isKnownOpen: false };
       }
       if (!isTransaction) return notATransaction(callbackOf('tx', 'db.transaction'));

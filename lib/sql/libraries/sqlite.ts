@@ -35,7 +35,8 @@ export function sqlite(db: unknown): Client | undefined {
     execute: ({ sql, values }) => db.prepare(sql).run(...values).changes,
     transaction() {
       const reported = db.inTransaction ?? db.isTransaction;
-      if (reported === false) return ' with no transaction open. Run BEGIN IMMEDIATE first';
+      if (reported === false)
+        return ' with no transaction open. Run BEGIN IMMEDIATE first, on a connection that no other request uses';
       return { connection: db, origin: db, isKnownOpen: reported === true };
     },
   };

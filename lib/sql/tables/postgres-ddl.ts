@@ -188,6 +188,13 @@ END
 $lock$`;
 }
 
+/** Only a store can have a role of its own. The other features run in the application's transactions. */
+function rowSecurityFix({ feature, schema }: TableSet, table: string): string {
+  const disable = `all privileges on the table from PUBLIC and from API roles such as anon, and then run ALTER TABLE ${table} DISABLE ROW LEVEL SECURITY`;
+  if (feature === 'once' || feature === 'transaction') return `Revoke ${disable}`;
+  return `Give the store a role with BYPASSRLS that nothing else uses, and set schema: '${schema}'. Or revoke ${disable}`;
+}
+
 export const postgresDdl: ServerDdl = {
   // https://www.postgresql.org/docs/current/errcodes-appendix.html
   faults: { '42P01': 'missing', '42883': 'missing', '3F000': 'missing', '42501': 'denied', '42703': 'mismatch' },
@@ -226,9 +233,7 @@ $lock$`,
     if (!readBoolean(row?.['filtered'], 'filtered')) return { hazard: undefined };
     const name = quote(set, object.name);
     return {
-      hazard:
-        `row-level security on ${name} applies to this role, and would hide rows from it. Run ALTER TABLE ${name} ` +
-        'DISABLE ROW LEVEL SECURITY, or connect as a role that bypasses it',
+      hazard: `row-level security on ${name} applies to this role, and would hide rows from it. ${rowSecurityFix(set, name)}`,
     };
   },
 

@@ -28,7 +28,7 @@ export function tableError(user: TableUser, fault: TableFault, problem: string, 
   const note = fault === 'denied' && user.role === undefined ? ". Replace ROLE with the application's role" : '';
   const fix =
     fault === 'mismatch'
-      ? `Set the option table to another name, or make the table match ${source}`
+      ? `If the table belongs to other code, set the option table to another name. Otherwise, make it match ${source}`
       : `In a migration, run the statements of ${source}`;
   return optionError(user.callSite, `${problem}. ${fix}${note}`, cause);
 }

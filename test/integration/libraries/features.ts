@@ -184,7 +184,9 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
 
     if (dialect === 'sqlite') {
       it('lockInTransaction() is refused, because SQLite has no lock for one key', async () => {
-        await expect(library.transaction((tx) => lockInTransaction(tx, 'k'))).rejects.toThrow(/BEGIN IMMEDIATE/);
+        await expect(library.transaction((tx) => lockInTransaction(tx, 'k'))).rejects.toThrow(
+          /around the whole transaction/,
+        );
       });
     } else {
       concurrentTransactions(dialect, () => library, table);

@@ -52,7 +52,7 @@ const SETTINGS: Record<string, Outcome> = {
   'sql_safe_updates = ON': {},
   'sql_safe_updates = ON; sql_select_limit = 1000; max_join_size = 1000000': {},
   "binlog_format = 'MIXED'; sql_safe_updates = ON": {},
-  "binlog_format = 'STATEMENT'": { refused: /has binlog_format = STATEMENT.* ROW or MIXED/ },
+  "binlog_format = 'STATEMENT'": { refused: /has binlog_format = STATEMENT.* MIXED or ROW on every replica first/ },
   "binlog_row_image = 'MINIMAL'": {},
   'autocommit = OFF': { refused: /has autocommit off/ },
   'read_only = ON': { refused: /read-only/, inTransaction: /read-only/ },

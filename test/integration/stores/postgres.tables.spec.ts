@@ -185,7 +185,7 @@ describe.each(FEATURES)('%j', (variant) => {
     await onEachTable('DROP COLUMN IF EXISTS key, DROP COLUMN IF EXISTS lock_key');
     await expect(featureOf(variant, 'migrator').start()).rejects.toMatchObject({
       code: LockErrorCode.Options,
-      message: expect.stringMatching(/key" .*does not exist.*Set the option table to another name/),
+      message: expect.stringMatching(/key" .*does not exist.*set the option table to another name/),
     });
   });
 });

@@ -95,7 +95,7 @@ const REFUSED: [form: string, address: Address, message: string][] = [
   ['socket', { url, options: { socket: { tls: true } } }, 'Write host, port and tls directly in options'],
   ['a second URL', { url, options: { url: `${url}/1` } }, 'options.url does not mean the same'],
   ['path', { url, options: { path } }, "such as 'unix:///"],
-  ['keyPrefix', { url, options: { keyPrefix: 'shop:' } }, 'Use the prefix option'],
+  ['keyPrefix', { url, options: { keyPrefix: 'shop:' } }, 'Pass a client that has it'],
   ['sentinels', { url, options: { name: 'main', sentinels: [{ host, port }] } }, 'Pass a client'],
   ['credentialsProvider', { url, options: { credentialsProvider: {} } }, 'Pass a client'],
   ['?keyPrefix=', { url: `${url}?keyPrefix=shop:` }, 'use the prefix option'],

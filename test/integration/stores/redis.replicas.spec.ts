@@ -36,7 +36,9 @@ describe('a server without a replica', () => {
   test('causes a warning for records, and none for locks, if it has only snapshots', async () => {
     const { url } = await start('--save', '3600 1 300 100 60 10000');
     expect(await recordWarningsOf(url)).toEqual([
-      expect.stringMatching(/neither an append-only file nor a replica, .* can run again\. Set appendonly yes/),
+      expect.stringMatching(
+        /neither an append-only file nor a replica, .* can run again\. Follow "Turning on appendonly"/,
+      ),
     ]);
     expect(await warningsOf({ url })).toEqual([]);
   });
@@ -68,7 +70,7 @@ describe('a server with a memory limit', () => {
   test.each(['allkeys-lru', 'volatile-ttl'])('causes a warning with the eviction policy %s', async (policy) => {
     const { url } = await start('--maxmemory', '100mb', '--maxmemory-policy', policy);
     expect(await warningsOf({ url })).toEqual([
-      expect.stringMatching(new RegExp(`maxmemory-policy ${policy}, which evicts locks .* Set noeviction`)),
+      expect.stringMatching(new RegExp(`maxmemory-policy ${policy}, which evicts locks .* separate Redis server`)),
     ]);
   });
 
@@ -107,7 +109,9 @@ describe('a master with a replica', () => {
   test('causes a failover warning unless waitReplicas is set', async () => {
     const { url } = master;
     expect(await warningsOf({ url })).toEqual([
-      expect.stringMatching(/has 1 replica and replicates asynchronously, .* Set waitReplicas: \{ count: 1 \}/),
+      expect.stringMatching(
+        /has 1 replica and replicates asynchronously, .* Add a second replica, which waitReplicas needs/,
+      ),
     ]);
     expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);
     expect(await warningsOf({ url, waitReplicas: { count: 1, timeout: '2s' } })).toEqual([]);

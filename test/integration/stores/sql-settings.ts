@@ -64,7 +64,9 @@ async function expectWarnings(database: Database, setting: string | undefined): 
 
   expect([...(store.warnings ?? []), ...warnings]).toEqual(
     (setting ? ['a held lock can be granted again', 'a completed call can run again'] : []).map((consequence) =>
-      expect.stringMatching(new RegExp(`has ${setting}, so a crash .* ${consequence}\\. Set it to`)),
+      expect.stringMatching(
+        new RegExp(`has ${setting}, so a crash .* ${consequence}\\. (Set it to 1|Give the store a role of its own)`),
+      ),
     ),
   );
 }

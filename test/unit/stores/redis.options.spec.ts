@@ -156,7 +156,7 @@ describe('multi-node clients', () => {
 
   it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {
     expect(refusal({ client: cluster({ keyPrefix: 'app:' }), waitReplicas: { count: 1 } }).message).toMatch(
-      /waitReplicas cannot be combined with the keyPrefix 'app:' of a cluster client: .*Use the prefix option of the store/,
+      /waitReplicas cannot be combined with the keyPrefix 'app:' of a cluster client: .*changes the names of its locks/,
     );
   });
 });

@@ -1,3 +1,4 @@
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { throttledLog } from '../../../utils/throttled-log.js';
 import type { LockStore, StoreGuarantees } from '../../contract/index.js';
 import { detailOf, LockOptionsError } from '../../errors/index.js';
@@ -38,7 +39,8 @@ export class Backend extends NamedStore<LockStore> {
     this.#hasWarnedOfMinHold = true;
     const warning =
       `${callSite} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their session. If this process stops sooner, ` +
-      'the key is free early and the work can run again. Use a store with leases, such as redisStore() or postgresStore().';
+      'the key is free early and the work can run again. Use a store with leases, such as redisStore() or postgresStore(). ' +
+      `${BEFORE_CHANGING_STORE}.`;
     this.events.emit('storeWarning', { store: this.name, warning });
   }
 
@@ -50,8 +52,8 @@ export class Backend extends NamedStore<LockStore> {
 }
 
 const OR_FENCING =
-  "; or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and set " +
-  "guarantee: 'efficiency' here or, for a job or @LeaderElection(), in the module";
+  " Or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and set " +
+  "guarantee: 'efficiency' here or, for a job or @LeaderElection(), in the module.";
 
 /**
  * Checks that a store supports the requested mode and guarantee.
@@ -67,7 +69,7 @@ export function requireSupport(
     const requested = mode.kind === 'permits' ? `permits is ${mode.limit}` : `mode is '${mode.kind}'`;
     throw new LockOptionsError(
       `${callSite}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
-        'Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore().',
+        `Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore(). ${BEFORE_CHANGING_STORE}.`,
     );
   }
   if (guarantee === 'efficiency') return;
@@ -76,7 +78,7 @@ export function requireSupport(
   const fencing = store.guarantees.fencing === 'none' ? '' : OR_FENCING;
   throw new LockOptionsError(
     `${callSite}: guarantee is 'correctness', which the store "${name}" (${store.name}) cannot provide on its own: ${reasons.join('; ')}. ` +
-      `Use a store that can, such as etcdStore() or zookeeperStore()${fencing}.`,
+      `Use a store that can, such as etcdStore() or zookeeperStore(). ${BEFORE_CHANGING_STORE}.${fencing}`,
   );
 }
 

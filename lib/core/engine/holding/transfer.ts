@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import type { StoreHold, TransferRequest } from '../../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
@@ -52,7 +53,7 @@ export function requireTransfer({ name, store }: Backend, callSite: string): voi
   const reason = expiry === 'lease' ? 'it does not implement transfer()' : "its locks end with the holder's session";
   throw new LockOptionsError(
     `${callSite}: the store "${name}" (${store.name}) cannot pass a lock to another process, because ${reason}. ` +
-      'Use Redis, Redlock, PostgreSQL, MySQL, MongoDB or SQLite.',
+      `Use Redis, Redlock, PostgreSQL, MySQL, MongoDB or SQLite. ${BEFORE_CHANGING_STORE}.`,
   );
 }
 

@@ -24,6 +24,6 @@ export const MOCK_ADVICE = `If this is a mock, see ${section('Database clients',
 export function unknownVersion(library: string, testedVersion: string): LockOptionsError {
   return new LockOptionsError(
     `This version of ${library} lacks a private member that the package needs. Use ${library} ${testedVersion}, with which it is tested. ` +
-      `Or pass an adapter { dialect, query, execute } instead, and connection settings to a store. ${MOCK_ADVICE}.`,
+      `Or pass an adapter { dialect, query, execute } instead, and connection settings to a store. On PostgreSQL, pass the library's schema with both. ${MOCK_ADVICE}.`,
   );
 }

@@ -59,7 +59,7 @@ const REFUSED_OPTIONS = {
   socket: 'Write host, port and tls directly in options, or pass a client',
   database: 'Write options.db',
   path: "Write it as a URL, such as 'unix:///run/redis.sock'",
-  keyPrefix: 'Use the prefix option of the store, or pass a client that has it',
+  keyPrefix: PASS_CLIENT,
   credentialsProvider: PASS_CLIENT,
   sentinels: PASS_CLIENT,
   Connector: PASS_CLIENT,

@@ -3,6 +3,7 @@ import { systemClock } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
+import { section } from '../../../utils/pages.js';
 import { EFFECT_OF_LOSS } from '../../common/store-warnings.js';
 import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
@@ -105,7 +106,7 @@ export async function requireSameDatabase(
     const cause = sanitized(error);
     throw new LockStoreError(
       `redis at ${address}: the database of the client could not be checked: ${cause?.message}. ` +
-        'Pass a client that is not subscribed, blocked or in a MULTI, such as client.duplicate(), or pass a url.',
+        'Pass a client that is not subscribed, blocked or in a MULTI, such as client.duplicate().',
       { cause, retryable: !isPermanent(error) && !isSubscribed(error) },
     );
   }
@@ -141,7 +142,8 @@ export function evictionWarning(memory: string, address: string, keeps: 'locks' 
   if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return undefined;
   return (
     `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-    `${EFFECT_OF_LOSS[keeps]}. Set noeviction, or keep ${keeps} on a dedicated Redis server.`
+    `${EFFECT_OF_LOSS[keeps]}. Keep ${keeps} on a separate Redis server, which has no cache and does not evict. ` +
+    `Existing ${keeps} do not move, so first see ${section('Changing a running system', 'guides/production.md')}.`
   );
 }
 

@@ -213,7 +213,7 @@ export class RedlockNode {
     await detectHashSlots(
       this.driver,
       (probes) => this.#run(slotsScript, probes, [], probing),
-      'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client.',
+      'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client. Its locks have other names than those of the redlock package.',
     );
     const runId = await this.#run(identityScript, ['probe'], [], probing);
     const other = seen.get(runId ?? '') ?? this;

@@ -17,6 +17,7 @@ import { backoff } from '../../../utils/backoff.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep } from '../../../utils/clock.js';
 import { inChunks } from '../../../utils/in-chunks.js';
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
@@ -57,7 +58,8 @@ const MIN_YIELD_MS = 5;
 /** How long start-up waits for the remaining nodes once a majority is ready. */
 const SLOW_NODE_GRACE_MS = 500;
 const SINGLE_NODE_WARNING =
-  'redlockStore has a single node, so it tolerates no failure. Switch to redisStore once no instance locks with the redlock package.';
+  'redlockStore has a single node, so it tolerates no failure. Once no instance locks with the redlock package, ' +
+  `switch to redisStore, whose locks have other names. ${BEFORE_CHANGING_STORE}.`;
 
 class RedlockHold extends LeaseHold {
   readonly label: string;

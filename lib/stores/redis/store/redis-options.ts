@@ -8,6 +8,7 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { appliedKeyPrefix } from '../client/node-redis-internals.js';
@@ -147,6 +148,7 @@ function refuseKeyPrefix(client: object | undefined): void {
   throw optionError(
     SHAPE.callSite,
     `waitReplicas cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: waitReplicas sends commands directly ` +
-      'to a node, which bypasses keyPrefix. Use the prefix option of the store, and a client without keyPrefix',
+      'to a node, which bypasses keyPrefix. Set waitReplicas: false, or give this store alone a client without keyPrefix and ' +
+      `a prefix of its own, which changes the names of its locks. ${BEFORE_CHANGING_STORE}`,
   );
 }

@@ -1,4 +1,5 @@
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { section } from '../../../utils/pages.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
 import { crashWarning } from '../../common/store-warnings.js';
@@ -19,7 +20,7 @@ import type { RedisSettings } from './redis-options.js';
 
 const SNAPSHOTS_ONLY = {
   setting: 'neither an append-only file nor a replica',
-  fix: 'Set appendonly yes, or keep records in your database',
+  fix: `Follow ${section('Turning on appendonly', 'guides/production.md')}, because a restart with that setting alone deletes all keys`,
 };
 
 /** What the lock store and the record store do differently. */
@@ -120,10 +121,13 @@ export class RedisServer {
     const warnings = eviction === undefined ? [] : [eviction];
     const replicas = Number(infoField(replication, 'connected_slaves'));
     if (replicas > 0 && keeps === 'locks' && !this.settings.isFailoverAcknowledged) {
+      const fix =
+        replicas === 1
+          ? 'Add a second replica, which waitReplicas needs because a failover leaves one fewer, or set'
+          : 'Set waitReplicas: { count: 1 } to have a replica confirm each lock, or';
       warnings.push(
         `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
-          'may lose a granted lock. Set waitReplicas: { count: 1 } to have a replica confirm each lock, or waitReplicas: false to accept ' +
-          'this risk.',
+          `may lose a granted lock. ${fix} waitReplicas: false to accept this risk.`,
       );
     }
     if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {

@@ -4,7 +4,7 @@ import { MYSQL_PLAIN, notUnderstood, readBigint, readNumber, readRows } from '..
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../statement.js';
 import type { MysqlClient, MysqlReply } from './mysql-driver.js';
-import { isNotPrepared, isReadOnly, isSocketError } from './mysql-errors.js';
+import { isNotPrepared, isReadOnly, isSocketError, setOnOwnPool } from './mysql-errors.js';
 import { socketOf } from './mysql2-internals.js';
 
 // Server status flags. mysql2 exposes them for every reply except a result set.
@@ -63,7 +63,7 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
     this.destroy();
     throw new LockStoreError(
       `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
-        "Switch autocommit on, on the server and in the pool's connection listeners, or pass connection instead of pool",
+        setOnOwnPool('autocommit = 1'),
       { retryable: false },
     );
   }

@@ -94,3 +94,8 @@ function hintOf(error: unknown): string {
   if (number === 1213) return '. The server detected a deadlock: the lock was not acquired';
   return '';
 }
+
+/** Returns the remedy for a session variable. On the server or a shared pool, it would affect the application too. */
+export function setOnOwnPool(assignment: string): string {
+  return `Give the store a pool that nothing else uses, for the same database, with pool.on('connection', (c) => c.query("SET ${assignment}"))`;
+}

@@ -44,7 +44,7 @@ const RULES = {
     poolSource(
       'mysql',
       rules.must<MysqlPool>('a pool of mysql2: mysql.createPool(…)', poolProblem),
-      'connection with the same address, from which the store creates its own pool',
+      'connection with the same address and database, from which the store creates its own pool',
     ),
   ),
   connection: rules.optional(

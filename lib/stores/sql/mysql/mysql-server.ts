@@ -3,14 +3,17 @@ import { readText, unlessNull } from '../../../sql/results.js';
 import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
 import type { RunSql } from '../statement.js';
 import type { SqlServer } from '../sql-server.js';
-import { isConflict, toLockError } from './mysql-errors.js';
+import { isConflict, setOnOwnPool, toLockError } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
 import { MysqlClientPool } from './mysql-pool.js';
 
 // Parameter markers, and whitespace that `statement()` would collapse.
 const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
-const DELAYED_LOG_FLUSH = { setting: 'innodb_flush_log_at_trx_commit = 0', fix: 'Set it to 1' };
+const DELAYED_LOG_FLUSH = {
+  setting: 'innodb_flush_log_at_trx_commit = 0',
+  fix: 'Set it to 1, which slows every commit of the server, because each then waits for the disk',
+};
 
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly pool: MysqlClientPool } {
@@ -70,13 +73,14 @@ function requireSupportedSettings(variables: ReadonlyMap<string, string>, addres
   if (variables.get('log_bin') === 'ON' && variables.get('binlog_format') === 'STATEMENT') {
     throw new LockOptionsError(
       `${callSite}: the server at ${address} has binlog_format = STATEMENT. The statements of the store fail on a ` +
-        'read-only replica, which would stop its replication. Set binlog_format to ROW or MIXED, or use another store.',
+        'read-only replica, which would stop its replication. Use another store, or set binlog_format to MIXED or ROW on every replica first, and then on this server.',
     );
   }
   if (variables.get('sql_mode')?.includes('EMPTY_STRING_IS_NULL')) {
+    // In that mode, a replacement with '' would be NULL, and clear every mode.
     throw new LockOptionsError(
       `${callSite}: the sql_mode at ${address} has EMPTY_STRING_IS_NULL, but the store writes empty strings. ` +
-        'Remove that mode, on the server or in a connection listener of the pool.',
+        `${setOnOwnPool("sql_mode = REPLACE(@@sql_mode, 'EMPTY_STRING_IS_NULL', ',')")}.`,
     );
   }
 }

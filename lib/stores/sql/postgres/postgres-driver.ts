@@ -89,7 +89,7 @@ export function poolProblem(value: unknown): string | undefined {
   if (!hasMethod(value, 'connect')) return 'without a method connect()';
   if (isClient(value)) return 'a single client';
   if (internalsOf(value) && driverClass(value, 'connect')) return undefined;
-  return `a wrapper whose settings cannot be read (pass the pool inside it, or connection; tested with ${TESTED_VERSIONS})`;
+  return `a wrapper whose settings cannot be read (pass the pool inside it, or connection and the same schema; tested with ${TESTED_VERSIONS})`;
 }
 
 /** Returns the options with which the store's clients connect. */

@@ -65,7 +65,7 @@ const RULES = {
     poolSource(
       'postgres',
       rules.must<PostgresPool>('a Pool of pg 8', poolProblem),
-      'connection with the same address, from which the store creates its own small pool',
+      'connection with the same address. If the store has tables already, set schema to theirs, or it starts without its locks and records',
     ),
   ),
   connection: rules.optional(

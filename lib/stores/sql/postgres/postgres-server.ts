@@ -4,6 +4,7 @@ import { readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { TableUser } from '../../../sql/tables/table-errors.js';
+import type { LossySetting } from '../../common/store-warnings.js';
 import type { RunSql } from '../statement.js';
 import type { Location, SqlServer } from '../sql-server.js';
 import { hasConnectHook } from './postgres-driver.js';
@@ -14,10 +15,11 @@ import { PostgresClientPool } from './postgres-pool.js';
 
 const MIN_MAJOR_VERSION = 12;
 
-const ASYNCHRONOUS_COMMIT = {
+/** The remedy names the schema, because another role can have another `search_path`. */
+const asynchronousCommit = (schema: string): LossySetting => ({
   setting: 'synchronous_commit = off',
-  fix: 'Set it to on, for the server or for the role with which the store connects',
-};
+  fix: `Give the store a role of its own, set schema: '${schema}', and run ALTER ROLE … SET synchronous_commit = on for that role`,
+});
 
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function postgresServer(settings: PostgresSettings): SqlServer {
@@ -47,10 +49,11 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   const { rows } = await run(schemaQuery(settings, user), []);
   const { schema, role, read_only: readOnly, synchronous_commit: synchronousCommit } = rows[0] ?? {};
   if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
+  const found = settings.schema ?? usableSchema(schema, address, user.callSite);
   return {
-    schema: settings.schema ?? usableSchema(schema, address, user.callSite),
+    schema: found,
     role: readText(role, 'role'),
-    lossySetting: synchronousCommit === 'off' ? ASYNCHRONOUS_COMMIT : undefined,
+    lossySetting: synchronousCommit === 'off' ? asynchronousCommit(found) : undefined,
   };
 }
 

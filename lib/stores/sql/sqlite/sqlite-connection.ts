@@ -141,7 +141,7 @@ export class SqliteConnection<Table> {
     if (wanted && mode !== 'wal') {
       throw new LockOptionsError(
         `sqliteStore: ${this.settings.filename} cannot be switched to write-ahead logging (it stays in mode ` +
-          `'${mode}'). Use a local disk, or set journalMode: 'keep'.`,
+          `'${mode}'). Set journalMode: 'keep'.`,
       );
     }
     // Skips the fsync at each commit. A process crash loses nothing. A power failure may lose the last commits, but it

@@ -44,7 +44,10 @@ function permanentReason(code: string | undefined, filename: string): string | u
     case 'SQLITE_NOTADB':
       return `${filename} is not an SQLite database (or is an encrypted one).`;
     case 'SQLITE_CORRUPT':
-      return `The lock database ${filename} is corrupt. Remove it while no process uses it: it holds only locks.`;
+      return (
+        `The lock database ${filename} is corrupt. Stop every process that uses it, and keep the file. ` +
+        'Copy what is readable to a new one with .clone of the sqlite3 shell, and check that copy before you use it.'
+      );
     case 'SQLITE_READONLY':
     case 'SQLITE_PERM':
     case 'SQLITE_AUTH':

@@ -105,13 +105,13 @@ const openDatabase: Rule<SqliteDatabase> = (value, name, callSite) => {
   if (isSqliteDatabase(value)) return value as unknown as SqliteDatabase;
   throw optionError(
     callSite,
-    `${name} is not a database of better-sqlite3 or node:sqlite, or of an ORM on better-sqlite3. Pass filename`,
+    `${name} is not a database of better-sqlite3 or node:sqlite, or of an ORM on better-sqlite3. Pass filename, with a file of its own`,
   );
 };
 
 const RULES = {
   filename: rules.optional(path),
-  database: rules.optional(poolSource('sqlite', openDatabase, 'filename')),
+  database: rules.optional(poolSource('sqlite', openDatabase, 'filename, with a file of its own')),
   driver: rules.optional(
     rules.check<SqliteDriverName | SqliteDriver>(
       `'better-sqlite3', 'node:sqlite', or the class of either`,
