@@ -68,6 +68,6 @@ class ClosableLockService extends LockService implements StandaloneLockService {
     const { engine } = this.runtime;
     // The wait in engine.close() would not end under a test's fake timers.
     await untilFinished([GracePeriod.idle([engine.beginShutdown(this.#shutdownTimeout)])]);
-    await closeRuntime(this.runtime, this.#logger);
+    await closeRuntime(this.runtime, this.#logger, 'createLockService()');
   }
 }

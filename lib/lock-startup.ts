@@ -29,10 +29,16 @@ export async function startRuntime(
 }
 
 /** Closes the engine at the end of a shutdown, with a warning for each job that it cuts off. */
-export function closeRuntime({ engine, jobs }: LockRuntime, logger: LoggerService | false): Promise<void> {
+export function closeRuntime(
+  { engine, jobs }: LockRuntime,
+  logger: LoggerService | false,
+  callSite: string,
+): Promise<void> {
   if (logger) {
     for (const key of jobs.takeUnfinished())
-      logger.warn(`The shutdown did not wait for the end of the job "${printable(key)}". Raise shutdownTimeout.`);
+      logger.warn(
+        `The shutdown did not wait for the end of the job "${printable(key)}". Raise shutdownTimeout of ${callSite}.`,
+      );
   }
   return engine.close(0);
 }

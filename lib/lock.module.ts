@@ -91,8 +91,9 @@ async function start(
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
   shutdown.join({
+    module: 'LockModule',
     begin: () => runtime.engine.beginShutdown(options.shutdownTimeout),
-    close: () => closeRuntime(runtime, logger).finally(() => ref.close()),
+    close: () => closeRuntime(runtime, logger, 'LockModule').finally(() => ref.close()),
   });
   return runtime;
 }

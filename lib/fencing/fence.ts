@@ -20,6 +20,6 @@ export function fencedError(resource: string, token: bigint, stored: bigint): Lo
   const reason =
     stored > token
       ? `a later holder has read it with ${stored}. Acquire the lock again and start over from read()`
-      : 'it was not read with that token. Call read() before writing, under the same lock';
+      : 'it was not read with that token. Call read() under the same lock, and compute the write from its result';
   return new LockFencedError(`${resource} refused the fencing token ${token}: ${reason}.`, token);
 }

@@ -141,7 +141,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     await this.assertToken();
     if (this.db.dialect !== 'mysql') {
       throw new LockFencedError(
-        `${this.description} has the token but was not updated. Await read() before update(), and check the table's triggers and policies.`,
+        `${this.description} has the token but was not updated. Await read(), compute the update from its result, and check the table's triggers and policies.`,
         this.token,
       );
     }

@@ -51,9 +51,12 @@ interface HttpRequest {
 
 const PRINTABLE = /^[\x20-\x7e]{1,255}$/;
 
+/** The parameter has a type, because the example would not compile without one. */
+export const SCOPE_EXAMPLE = '(request: { user: { id: string } }) => request.user.id';
+
 const RULES = {
   scope: rules.check<HeaderKeyOptions['scope']>(
-    "a function that identifies the client, such as (request) => request.user.id, or 'global' if all clients may share responses",
+    `a function that identifies the client, such as ${SCOPE_EXAMPLE}, or 'global' if all clients may share responses`,
     (value) => value === 'global' || typeof value === 'function',
   ),
   required: rules.withDefault(false, rules.bool),
@@ -74,7 +77,7 @@ export function header(name: string, options: Partial<HeaderKeyOptions> = {}): H
   rules.text("a header name, such as 'Idempotency-Key'", /^[\w-]+$/)(name, 'the name', callSite);
   return {
     header: name,
-    ...readOptions({ callSite, example: '{ scope: (request) => request.user.id }' }, RULES, options),
+    ...readOptions({ callSite, example: `{ scope: ${SCOPE_EXAMPLE} }` }, RULES, options),
   };
 }
 

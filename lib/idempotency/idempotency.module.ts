@@ -92,6 +92,7 @@ function configuredProviders(): Provider[] {
         ref.start(async () => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
           shutdown.join({
+            module: 'IdempotencyModule',
             begin: () => runtime.beginShutdown(),
             close: () => runtime.close().finally(() => ref.close()),
           });
@@ -155,13 +156,15 @@ function checkIdempotentMethods(
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(
           callSite,
-          'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator',
+          'a decorator above it replaces the handler without copying its metadata, so responses cannot be recorded. Place @Idempotent() above that decorator. ' +
+            'If that decorator checks access, turn it into a guard instead, because a replay would skip it',
         );
       }
       if (operation === undefined && !isRouteHandler(method)) {
         throw optionError(
           callSite,
-          "a header() key identifies a request, but the method is not a route handler. Move the decorator to the handler, or use a key such as 'pay:<id>'",
+          "a header() key identifies a request, but the method is not a route handler. Require the header, pass the client's ID and the header's value as arguments, " +
+            "use a key with both, such as 'pay:<userId>:<key>', and set fingerprint to a function that returns the request's content",
         );
       }
       refuseGrpcStream(method, callSite);

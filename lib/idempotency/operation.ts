@@ -5,6 +5,7 @@ import { parseTemplate, type Placeholder } from '../core/keys/template.js';
 import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
+import { SCOPE_EXAMPLE } from './header-key.js';
 
 export type KeyFunction = (...args: never[]) => string;
 
@@ -49,9 +50,11 @@ export class OperationNames {
     const problem =
       other.operation === operation
         ? `the method is provided twice, by ${users}, so one instance would return the result of the other. Provide it ` +
-          "once, or add the property that distinguishes the instances, as in 'sync:<this.region>', to its name, or to its template if it has no name"
-        : `it has the same key or name as ${other.operation.info.callSite}, so one would return the result of the other. Give each its own`;
-    throw optionError(operation.info.callSite, `${problem}. If only one of them is to run, set shared: true`);
+          "once, or add the property that distinguishes the instances, as in 'sync:<this.region>', to its name, or to its template if it has no name. " +
+          'A new name starts without records. If only one of them is to run, set shared: true'
+        : `it has the same key or name as ${other.operation.info.callSite}, so one would return the result of the other. ` +
+          'Give the newer one its own, because a new name starts without records. If only one of them is to run, set shared: true on both';
+    throw optionError(operation.info.callSite, problem);
   }
 }
 
@@ -116,7 +119,7 @@ export function refuseUnscopedHeader(
     info.callSite,
     'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
       'Add a scope that a guard has verified, such as <ctx.user.id>, to the key. ' +
-      `Use header(${name}, { scope: (request) => request.user.id }) instead only if the header has a new value for each operation. ` +
+      `Use header(${name}, { scope: ${SCOPE_EXAMPLE} }) instead only if the header has a new value for each operation. ` +
       'For a webhook, which is redelivered with the same ID after a 4xx response, verify the signature in a guard, and use ' +
       `@Idempotent(header(${name}, { scope: 'global', required: true }), ` +
       '{ fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 })',

@@ -130,7 +130,7 @@ export class RecordLease implements Activity {
     this.#end();
     this.#reportDuplicate(
       'leaseLost',
-      'the shutdown did not wait for the end of the call, so a repeated call may run again. Raise shutdownTimeout.',
+      'the shutdown did not wait for the end of the call, so a repeated call may run again. Raise shutdownTimeout of IdempotencyModule.',
     );
   }
 

@@ -6,6 +6,7 @@ import { describeStore } from '../core/engine/backend/named-store.js';
 import type { EventHub } from '../core/engine/reporting/event-hub.js';
 import type { LockEventHub } from '../core/engine/reporting/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
+import { section } from '../utils/pages.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
@@ -45,13 +46,13 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     const what = template === undefined ? `"${key}"` : `the template "${template}"`;
     const line = () =>
       `A lock on ${what} was garbage-collected without release(), and stays held until its lease expires or the application stops ` +
-      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, declare the lock with "await using", or set maxHold.`;
+      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, or declare the lock with "await using".`;
     fail(`a dropped lock of ${template ?? 'no template'}`, line);
   });
   events.on('nestedWait', ({ key, template, waited }) => {
     const line = () =>
       `A call has waited ${Math.round(waited)} ms for "${key}", which its own call chain holds. If the holder awaits this call, ` +
-      'both are blocked until the wait times out. Set `reentrant: true` on the inner call, or lock only once.';
+      'both are blocked until the wait times out. If it awaits such calls one at a time, set `reentrant: true` on the inner call.';
     warn(`a nested wait of ${template ?? 'no template'}`, line);
   });
   events.on('lost', ({ error, held }) => {
@@ -77,7 +78,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     const explanation = {
       claimed: `${holder} has claimed this tick`,
       shutdown: 'the application is shutting down. Its ticks run only if another instance is up',
-      overlap: `a run is still in progress on ${holder}. If runs can hang, set maxHold`,
+      overlap: `a run is still in progress on ${holder}. If runs can hang, see ${section('Preventing overlap', 'guides/jobs.md')}`,
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;

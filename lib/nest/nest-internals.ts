@@ -17,6 +17,7 @@ import type { ApplicationConfig, DiscoveryService, ModulesContainer } from '@nes
 import type { EventEmitter } from 'node:events';
 import { isDeepStrictEqual, types } from 'node:util';
 import { isObject, optionError } from '../core/options/index.js';
+import { section } from '../utils/pages.js';
 
 /**
  * The metadata by which Nest recognizes handlers, with the type of their execution context. The packages that define
@@ -113,14 +114,19 @@ export function streamsGrpcResponses(call: EventEmitter): boolean {
 
 /** @throws LockOptionsError for a handler of a gRPC call whose client sends a stream */
 export function refuseGrpcStream(handler: object, callSite: string): void {
-  const fix = 'Move the decorator to a service method that it calls, and that returns when its work has ended';
+  const fix =
+    'move the decorator to a service method that reads the call with for await. Call that inside try, and pass an error to the callback. ' +
+    `See ${section('Streams from the client', 'guides/transports.md')}`;
   switch (grpcStreamingOf(handler)) {
     case 'rx_stream':
-      throw optionError(callSite, `a @GrpcStreamMethod() can lose the messages that arrive while it waits. ${fix}`);
+      throw optionError(
+        callSite,
+        `a @GrpcStreamMethod() can lose the messages that arrive while it waits. Use @GrpcStreamCall(), and ${fix}`,
+      );
     case 'pt_stream':
       throw optionError(
         callSite,
-        `a @GrpcStreamCall() can return before its listeners have handled the messages. ${fix}`,
+        `a @GrpcStreamCall() can return before its listeners have handled the messages. Remove the listeners, and ${fix}`,
       );
   }
 }

@@ -133,7 +133,7 @@ describe('other decorators that wrap the method', () => {
         async pay(_id: string): Promise<void> {}
       }
       return Lost;
-    }).toThrow(/no parameter "id".*another decorator.*<0>.*@LockKey\('id'\)/);
+    }).toThrow(/no parameter "id".*another decorator.*@LockKey\('id'\)/);
   });
 
   it('a guard that locks finishes before the method is locked, and responds with the status of the error', async () => {

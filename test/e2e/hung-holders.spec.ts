@@ -159,7 +159,7 @@ afterEach(async () => {
 });
 
 const warningOf = (path: string) =>
-  expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* put a timeout inside.* maxHold`));
+  expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* timeout option.* Promise\\.race`));
 
 describe.each(http1Platforms)('on %s', (_, platform) => {
   describe.each(['locked', 'observable', 'idempotent', 'service', 'intercepted'])('the work of /%s', (path) => {

@@ -628,7 +628,7 @@ describe('the lock of a claimed tick', () => {
 });
 
 describe('a run during the shutdown', () => {
-  const cutOff = 'The shutdown did not wait for the end of the job "report". Raise shutdownTimeout.';
+  const cutOff = 'The shutdown did not wait for the end of the job "report". Raise shutdownTimeout of LockModule.';
   const locked = jobWith(cron(), OnOneInstance('report'), WithoutOverlapping('report'));
 
   it.each<[string, Provider, typeof work, unknown[]]>([
@@ -886,7 +886,7 @@ describe('at start-up', () => {
     await app.init();
     const lines = logger.warn.mock.calls.map(([line]) => String(line)).filter((line) => line.includes('scheduled'));
     expect(lines).toHaveLength(1);
-    expect(lines[0]).toMatch(/'nightly'.* on Trap\.run is scheduled: each instance waits .* use @OnOneInstance\(\)/);
+    expect(lines[0]).toMatch(/'nightly'.* on Trap\.run is scheduled: each instance waits .* add @OnOneInstance\(\)/);
   });
 });
 
@@ -1090,7 +1090,7 @@ describe('the keys of jobs', () => {
     [() => DistributedLock as never, /without parentheses. Write @DistributedLock\('order:<orderId>'\)/],
     [
       () => WithoutOverlapping('sync:<tenant>'),
-      /a job's key can have only <this.…>.*@DistributedLock\("sync:<tenant>"/,
+      /a job's key can have only <this.…>.*runJob\(\).*withoutOverlapping: true/,
     ],
     [() => WithoutOverlapping({ keys: 'x' } as never), /there is no option "keys".*Did you mean "key"/],
   ])('invalid options are refused when the class is defined: %s', (decorator, message) => {

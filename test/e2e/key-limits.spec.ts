@@ -221,7 +221,7 @@ describe('the number of keys in a call', () => {
       const app = await start();
       const error = await failureOf((async () => use(keysOf(MAX_KEYS + 1), app))());
       expect(error).toBeInstanceOf(LockKeyError);
-      expect(error.message).toMatch(/has 1001 keys.* at most 1000\. Work in batches, or lock one coarser key/);
+      expect(error.message).toMatch(/has 1001 keys.* at most 1000\. Work in batches\./);
       expect(work).not.toHaveBeenCalled();
     },
   );

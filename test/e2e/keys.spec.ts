@@ -120,7 +120,7 @@ it('reads the parameters of a method that uses import.meta', () => {
 it('names the fix when esbuild has renamed a parameter without minifying', () => {
   const source = 'const order = 1; class Orders { async pay(order) { return order } }; result.order = order';
   expect(() => decorateCompiled(source, DistributedLock('order:<order.id>'))).toThrow(
-    /available: <order2>\. A bundler.*<0\.id>.*@LockKey\('order'\)/,
+    /available: <order2>\. A bundler.*@LockKey\('order'\)/,
   );
 });
 
@@ -150,21 +150,22 @@ describe('a minified method', () => {
     expect(message).not.toContain('@LockKey');
   });
 
-  it('is advised the path behind a position, and no one-letter name', async () => {
-    const { message, key } = await followAdvice('dto', '<dto.accountId>', [{ accountId: 7 }]);
-    expect(key).toBe('account:7');
-    expect(message).not.toMatch(/<[a-z]>/);
+  it('is advised @LockKey() for a whole parameter, and neither a position nor a one-letter name', () => {
+    const source = 'class Orders { async pay(user, dto) {} }';
+    const decorate = () => decorateCompiled(source, DistributedLock('account:<dto.accountId>'), { minify: true });
+    expect(decorate).toThrow("Mark the parameter with @LockKey('dto').");
+    expect(decorate).not.toThrow(/<(\d|[a-z]>)/);
   });
 
-  // The placeholder can mean a parameter that has lost its name, or a property that the source has renamed.
+  // The placeholder can mean a parameter that has lost its name. The position of another property would be a guess.
   it.each([
-    ['id, { id: ignored, note }', '<0>', '<1.id>'],
-    ['user, id, { note }', '<0> or <1>', '<2.note>'],
-    ['amount, { accountId: id }', '<0>', '<1.accountId>'],
-  ])('with (%s) is advised both %s and %s for <id>', (parameters, whole, property) => {
+    ['id, { id: ignored, note }', 'use <1.id>'],
+    ['user, id, { note }', "mark its parameter with @LockKey('input'), and use <input.id>"],
+    ['amount, { accountId: id }', "mark its parameter with @LockKey('input'), and use <input.id>"],
+  ])('with (%s) is advised @LockKey() for <id>, and for a property: %s', (parameters, property) => {
     const source = `class Orders { async pay(${parameters}) {} }`;
     expect(() => decorateCompiled(source, DistributedLock('order:<id>'), { minify: true })).toThrow(
-      `position (${whole}) or mark it with @LockKey('id'). For a destructured property, use ${property}.`,
+      `Mark the parameter with @LockKey('id'). For a destructured property, ${property}.`,
     );
   });
 });

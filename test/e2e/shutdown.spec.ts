@@ -184,7 +184,7 @@ describe('a shutdown', () => {
     }
     await app.close();
     expect(order).toEqual(['finished', 'refused', 'refused', 'finished', 'closed']);
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('refused 2 waiting')]]);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/refused 2 waiting.* of LockModule/)]]);
   });
 
   it('does not last until shutdownTimeout under a load that stops in onApplicationShutdown()', async () => {

@@ -136,7 +136,7 @@ export class LockReentrancyError extends PlainLockError {
       `"${key}" is already held by this call chain. ` +
         (shared
           ? 'A shared lock cannot be upgraded: acquire the exclusive lock in the outer call.'
-          : 'Lock only in the outer call, or set `reentrant: true` on `@DistributedLock` or `withLock()` to run under the existing lock.'),
+          : 'If the holder awaits such calls one at a time, set `reentrant: true` on the inner `@DistributedLock` or `withLock()`, so that it runs under the existing lock.'),
       key,
     );
   }

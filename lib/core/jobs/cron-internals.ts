@@ -40,7 +40,7 @@ export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number
   if (schedule === undefined) {
     throw optionError(
       'CronJob',
-      'the scheduled time cannot be read from this version of cron, so the job was not run. Use a tested version (3 or 4), or pass a Date to LockService.runJob()',
+      'the scheduled time cannot be read from this version of cron, so the job was not run. Use a tested version (3 or 4)',
     );
   }
   if (typeof schedule.source !== 'string') return schedule.source.toMillis();

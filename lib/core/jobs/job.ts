@@ -1,4 +1,5 @@
 import 'reflect-metadata';
+import { section } from '../../utils/pages.js';
 import { checkKey, checkText, NameTemplate } from '../keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from '../options/index.js';
 import type { CronJobLike } from './cron-internals.js';
@@ -107,10 +108,7 @@ function readTick(value: unknown, name: string, callSite: string): Tick {
   if ('getTime' in given) return tickAt(given.getTime());
   const firedAt = given.lastDate();
   if (firedAt) return cronTick(given, firedAt);
-  throw optionError(
-    callSite,
-    `${name} is a CronJob that has not fired yet. Call runJob() from its callback, or pass a Date`,
-  );
+  throw optionError(callSite, `${name} is a CronJob that has not fired yet. Call runJob() from its callback`);
 }
 
 function checkJobKey(value: unknown, name: string, callSite: string): string {
@@ -118,8 +116,9 @@ function checkJobKey(value: unknown, name: string, callSite: string): string {
   if (!NameTemplate.dependsOnCall(key)) return key;
   throw optionError(
     callSite,
-    `the key is "${key}", but a job's key can have only <this.…> placeholders. Use LockService.runJob() for a job that is named at run time, ` +
-      `or @DistributedLock("${key}", { wait: 0, onContended: 'skip' }) for one lock per argument`,
+    `the key is "${key}", but a job's key can have only <this.…> placeholders. Call LockService.runJob() for all values at once instead, ` +
+      'with the scheduled time as its tick, and with withoutOverlapping: true in place of @WithoutOverlapping(). ' +
+      `See ${section('Jobs named at run time', 'guides/jobs.md')}`,
   );
 }
 

@@ -1,3 +1,4 @@
+import { section } from '../../utils/pages.js';
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { checkCount, checkKeys, checkLength, keyBuilder, refuseEmptySegment } from './lock-key.js';
@@ -160,7 +161,8 @@ function refuseMissingRequest({ text }: Placeholder, { callSite }: MethodInfo): 
   throw new LockKeyError(
     `${callSite}: <${text}> is undefined, because the call has no request. Pass the value as an argument. If a handler made the ` +
       'call, add @UseInterceptors(LockInterceptor) to it, or set interceptor: true in LockModule. ' +
-      'In a test, send a request. To call the method directly, use enabled: false for a lock, and testIdempotency() for @Idempotent.',
+      'In a test, send a request. To call the method directly, replace the options of the module in that test: ' +
+      `{ enabled: false } for LockModule, and testIdempotency() for IdempotencyModule. See ${section('An e2e test', 'guides/testing.md')}.`,
   );
 }
 
@@ -172,16 +174,16 @@ function requireReadable(
 ): ReadArgument {
   const { text, root } = placeholder;
   if (typeof read === 'function' && !isOneLetter(root)) return read;
-  const fixes = `${alternativesTo(placeholder, method)} Or pass a function as the key: (…args) => string.`;
   if (read === 'computed') {
     throw new LockKeyError(
-      `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ${fixes}`,
+      `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ` +
+        'Pass the value in a parameter of its own, with a literal default or none.',
     );
   }
+  const fixes = alternativesTo(placeholder, method);
   if (read !== undefined) {
     throw new LockKeyError(
-      `${callSite}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ` +
-        `Give the parameter a longer name. ${fixes}`,
+      `${callSite}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ${fixes}`,
     );
   }
   const usable = [...parameters.keys()].filter((name) => !isOneLetter(name));
@@ -194,21 +196,20 @@ function requireReadable(
 }
 
 /**
- * Returns the advice for a placeholder whose name cannot be read. For a destructured parameter, a position alone or
- * `@LockKey()` would select the whole object, which every call would refuse as a key.
+ * Returns the advice for a placeholder whose name cannot be read. It has a position only if the source shows it,
+ * because a wrong one silently locks another argument. For a destructured parameter, `@LockKey()` alone would select
+ * the whole object, which every call would refuse as a key.
  */
 function alternativesTo({ root, path }: Placeholder, method: AnyFunction): string {
   const written = (starts: readonly string[]) => starts.map((start) => `<${[start, ...path].join('.')}>`).join(' or ');
   const declared = parameterPaths(method);
-  const whole = declared.filter((each) => !each.includes('.'));
-  const destructured = declared.filter((each) => each.includes('.'));
-  const matching = destructured.filter((each) => each.endsWith(`.${root}`));
+  const matching = declared.filter((each) => each.endsWith(`.${root}`));
+  const forParameter = `Mark the parameter with @LockKey('${root}').`;
   // A wrapper or an old compile target hides the destructuring too.
-  const properties = [matching, destructured].find(({ length }) => length > 0) ?? [`0.${root}`];
-  const forProperty = `For a destructured property, use ${written(properties)}.`;
-  if (whole.length === 0 && destructured.length > 0) return forProperty;
-  const positions = written(whole.length > 0 ? whole : ['0']);
-  return `For a whole parameter, use its position (${positions}) or mark it with @LockKey('${root}'). ${forProperty}`;
+  if (matching.length === 0)
+    return `${forParameter} For a destructured property, mark its parameter with @LockKey('input'), and use ${written([`input.${root}`])}.`;
+  const forProperty = `For a destructured property, use ${written(matching)}.`;
+  return declared.every((each) => each.includes('.')) ? forProperty : `${forParameter} ${forProperty}`;
 }
 
 /**

@@ -71,7 +71,7 @@ export function checkCount({ length }: readonly unknown[], callSite: string): vo
   if (length > MAX_KEYS) {
     throw new LockKeyError(
       `${callSite}: the list has ${length} keys, but one call can lock at most ${MAX_KEYS}. ` +
-        'Work in batches, or lock one coarser key, such as the warehouse instead of each item. Nothing was locked.',
+        'Work in batches. Nothing was locked.',
     );
   }
 }
@@ -172,11 +172,17 @@ function textOf(value: unknown, name: string, callSite: string): string {
 
 function adviceFor(value: unknown): string {
   if (!isObject(value) || Array.isArray(value)) return '';
-  const convert = 'convert it in a key function: (id) => lockKey`order:${id.toString()}`. ';
+  // The toString() of a date depends on the time zone, and that of most objects is the same for all of them.
+  if (typeof value['toISOString'] === 'function')
+    return 'Use its toISOString(), as in the key function (day: Date) => lockKey`report:${day.toISOString()}`. ';
   // The brand of the package `long`. Its properties are halves of the number, so neither identifies it.
-  if (value['__isLong__'] === true)
-    return `For an int64 of gRPC, set loader: { longs: String } in the options of the transport, or ${convert}`;
-  return `Name one of its properties, or ${convert}`;
+  if (value['__isLong__'] === true) {
+    return (
+      'For an int64 of gRPC, use a key function such as (order: { id: object }) => lockKey`order:${order.id.toString()}`, ' +
+      'or make every int64 a string with loader: { longs: String } in the options of the transport. '
+    );
+  }
+  return 'Name the property that identifies it. ';
 }
 
 function isScalar(value: unknown): value is number | bigint | boolean {

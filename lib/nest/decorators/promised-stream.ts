@@ -21,6 +21,14 @@ export function bindStream(result: unknown): unknown {
   });
 }
 
+/** The compiler records no return type for an async iterable, so declaring one does not help. */
+const DECLARATIONS = {
+  observable:
+    "Remove async, and declare the return type Observable<…> (imported without `type`) or set returns: 'observable'",
+  asyncIterable:
+    "Make the method an async generator that uses yield*, or remove async and set returns: 'asyncIterable'",
+};
+
 /** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
 export function refuseStream(result: unknown, callSite: string): unknown {
   const shape = streamShapeOf(result);
@@ -28,6 +36,6 @@ export function refuseStream(result: unknown, callSite: string): unknown {
   throw optionError(
     callSite,
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
-      `Declare the return type (without Promise<…> around it, and imported without \`type\`), or set returns: '${shape}'. If the stream needs no lock, set returns: 'promise'`,
+      `${DECLARATIONS[shape]}. If the stream needs no lock, set returns: 'promise'`,
   );
 }

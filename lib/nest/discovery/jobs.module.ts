@@ -103,7 +103,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     if (!hasTicks) {
       logger.warn(
         `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every call runs. ` +
-          'Move the decorator to the scheduled method, or use LockService.runJob().',
+          'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time.',
       );
       return;
     }
@@ -117,7 +117,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     throw optionError(
       callSite,
       'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
-        'Use a tested version (4 to 12), or LockService.runJob()',
+        'Use a tested version (4 to 12)',
     );
   }
 
@@ -143,7 +143,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       const fix =
         other?.job === one.job
           ? "They inherit one decorator, so add a property that distinguishes the classes to its key, as in 'sync:<this.region>'"
-          : "Give each its own key, as in @OnOneInstance('nightly-export')";
+          : "Give the newer one its own key, as in @OnOneInstance('nightly-export')";
       throw new LockOptionsError(
         `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ${fix}.${exclusion}`,
       );

@@ -49,7 +49,7 @@ export class LockExplorer implements OnModuleInit {
     logger.warn(
       `This application configures ${runtimes.length} LockModules, each with its own LockService: locks of one do not ` +
         'exclude locks of another, unless their stores are the same backend with the same prefix. To use several stores, configure one module: ' +
-        'LockModule.forRoot({ stores: { default: …, other: … } }).',
+        "LockModule.forRoot({ stores: { default: …, other: … } }), and give the locks of the second one store: 'other'.",
     );
   }
 
@@ -84,5 +84,8 @@ function scheduledLockWarning(
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'
       : 'instances that start late run the job again';
-  return `${callSite} is scheduled: ${why}. For one run per tick, use @OnOneInstance() instead.`;
+  return (
+    `${callSite} is scheduled: ${why}. For one run per tick, add @OnOneInstance() above the lock, and keep the lock, so that runs do not overlap. ` +
+    "If the lock's key differs between instances, as 'sync:<this.region>' does, give @OnOneInstance() that key too."
+  );
 }

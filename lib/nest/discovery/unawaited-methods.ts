@@ -43,7 +43,7 @@ const RULES: readonly Rule[] = [
   {
     applies: ({ isMiddleware }, { name }) => name === 'use' && isMiddleware,
     problem: 'a middleware returns as soon as it has called next(), so the decorator would not cover the handler',
-    fix: 'Move the decorator to the route',
+    fix: "To cover the handler, move the decorator to the route. To cover the middleware's own work, move the decorator and that work to another method, and await that before next()",
   },
 ];
 

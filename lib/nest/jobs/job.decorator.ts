@@ -88,7 +88,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
 function streamError(callSite: string): Error {
   return optionError(
     callSite,
-    'the method returns a stream, which would run after the job has ended. Await it in the method, for example with lastValueFrom(), ' +
-      "or use @DistributedLock(key, { wait: 0, onContended: 'skip' })",
+    'the method returns a stream, which would run after the job has ended. Declare the method async, without a stream as its return type, ' +
+      'and await the stream in it, with lastValueFrom() or for await',
   );
 }

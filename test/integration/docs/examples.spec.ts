@@ -111,7 +111,7 @@ const done = async (): Promise<void> => undefined;
 const order = { id: 7, sku: 'tea', orderId: '7', items: [] };
 /** What methods are called with, by the names of their parameters. */
 const ARGUMENTS: Readonly<Record<string, unknown>> = {
-  ...{ orderId: '7', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, token: 't' },
+  ...{ orderId: '7', userId: 'ada', id: '7', sku: 'tea', from: '1', to: '2', amount: 1, token: 't' },
   ...{ notice: { id: 'n1', orderId: 7 }, order, dto: order, event: order, command: order, job: { data: order } },
 };
 
@@ -188,7 +188,7 @@ async function callMethods(
   const methods = code.matchAll(/^(?:async )?(\w+)\((.*)\).* \{/gm);
   for (const [, name, parameters] of methods) {
     // A destructured parameter gets the order.
-    const plain = parameters!.replaceAll(/@\w+\(.*?\) (?=\w+\??:)/g, '').replace(/^\{.*?\}: \{.*?\}/, 'order: ');
+    const plain = parameters!.replaceAll(/@\w+\(.*?\) (?=\w+\??:|\{)/g, '').replace(/^\{.*?\}: \{.*?\}/, 'order: ');
     const values = [...plain.matchAll(/(\w+)\??: /g)].map(([, parameter]) => ARGUMENTS[parameter!]);
     expect(values).not.toContain(undefined);
     await (object as Record<string, (...args: unknown[]) => unknown>)[name!]!(...values);

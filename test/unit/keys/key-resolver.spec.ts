@@ -385,7 +385,7 @@ describe('parameter names', () => {
   it('are not guessed where another decorator has wrapped the method', () => {
     const wrapped = ((...args: never[]) => args) as AnyFunction;
     expect(() => keyOf('order:<data.id>', wrapped, [{ id: 1 }])).toThrow(
-      /no parameter "data".*available: <args>.*position \(<0\.id>\).*destructured property, use <0\.data\.id>/,
+      /no parameter "data".*available: <args>.*@LockKey\('data'\).*destructured property, .*<input\.data\.id>/,
     );
   });
 
@@ -421,9 +421,7 @@ describe('parameter names', () => {
     expect(() => keyOf(`k:<${name}>`, minified, args)).toThrow(
       expect.objectContaining({
         code: 'LOCK_KEY',
-        message: expect.stringMatching(
-          /one-letter.*minifier.*longer name.*position \(<1> or <2>.*@LockKey.*<0\.customer>/,
-        ),
+        message: expect.stringMatching(/one-letter.*minifier.*Mark the parameter with @LockKey/),
       }),
     );
     expect(keyOf(`k:<${name}>`, minified, args, { named: [[name, 1]] })).toBe('k:1');

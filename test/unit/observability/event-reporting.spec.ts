@@ -145,7 +145,7 @@ it('logs a leaked lock by its template, and how to release it', () => {
     [
       'error',
       expect.stringMatching(
-        /^A lock on the template "order:<id>" was garbage-collected without release\(\).*61 s ago.*await using.*maxHold/,
+        /^A lock on the template "order:<id>" was garbage-collected without release\(\).*61 s ago.*await using/,
       ),
     ],
   ]);

@@ -1,0 +1,224 @@
+// Provokes a message, does what it says, and checks the promise that the code had.
+import { Metadata, type sendUnaryData, type ServerReadableStream } from '@grpc/grpc-js';
+import { describe, expect, it } from '@jest/globals';
+import { Controller, Injectable, type ModuleMetadata } from '@nestjs/common';
+import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
+import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import type { Readable } from 'node:stream';
+import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
+import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
+import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
+import { failureOf } from '../../support/failure.js';
+import { ErrorLog, Gauge, keysOf, lockModule, stack } from '../../support/nest/application.js';
+import { grpcEndpoint } from '../../support/nest/grpc.js';
+import { elapse, until } from '../../support/time.js';
+import { useVirtualTime } from '../../support/virtual-time.js';
+
+await shareNestWithCommonJs();
+const { ClsModule } = await import('nestjs-cls');
+const { ClsPluginTransactional, NoOpTransactionalAdapter, Transactional } = await import('@nestjs-cls/transactional');
+
+const cleanUps = useCleanUps();
+
+async function compile({ imports = [], ...metadata }: ModuleMetadata, store: LockStore = memoryStore()) {
+  const log = new ErrorLog();
+  const app = await Test.createTestingModule({ imports: [lockModule({ store }), ...imports], ...metadata })
+    .setLogger(log)
+    .compile();
+  return { app, log };
+}
+
+async function start(metadata: ModuleMetadata, store?: LockStore) {
+  const { app, log } = await compile(metadata, store);
+  await app.init();
+  cleanUps.push(() => app.close());
+  return { app, log };
+}
+
+const messageOf = async (provoke: () => unknown) => (await failureOf(Promise.resolve().then(provoke))).message;
+
+describe('a name that @Transactional() hides', () => {
+  useVirtualTime();
+
+  /** Defines `pay(userId, order)`. The second parameter gets the name `marked`. */
+  function define(Keyed: MethodDecorator, marked?: string) {
+    const gauge = new Gauge();
+    @Injectable()
+    class Orders {
+      @Keyed
+      @Transactional()
+      async pay(_userId: string, @(marked === undefined ? () => undefined : LockKey(marked)) _order: unknown) {
+        await gauge.run();
+      }
+    }
+    return { Orders, gauge };
+  }
+
+  async function startOrders(Keyed: MethodDecorator, marked: string | undefined) {
+    const { Orders, gauge } = define(Keyed, marked);
+    const adapter = new NoOpTransactionalAdapter({ tx: {}, disableWarning: true });
+    const imports = [
+      ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
+      IdempotencyModule.forRoot({ records: memoryRecords() }),
+    ];
+    return { orders: (await start({ imports, providers: [Orders] })).app.get(Orders), gauge };
+  }
+
+  describe.each([
+    ['a parameter', 'changed or removed the names.', (id: string) => id],
+    ['a destructured property', 'For a destructured property,', (orderId: string) => ({ orderId })],
+  ])('of %s', (_name, beforeRemedy, order) => {
+    /** Applies the first remedy for this kind of name: a mark on the parameter, another placeholder, or both. */
+    async function follow(Keyed: (key: string) => MethodDecorator) {
+      const message = await messageOf(() => define(Keyed('order:<orderId>')));
+      const [remedy = ''] = message.split(beforeRemedy)[1]!.split(/\. | or /);
+      const placeholder = /<.+?>/.exec(remedy)?.[0] ?? '<orderId>';
+      return startOrders(Keyed(`order:${placeholder}`), /@LockKey\('(\w+)'\)/.exec(remedy)?.[1]);
+    }
+
+    it('still keeps two users from working on one order', async () => {
+      const { orders, gauge } = await follow(DistributedLock);
+      await Promise.all([orders.pay('ada', order('7')), orders.pay('bob', order('7'))]);
+      expect(gauge).toMatchObject({ runs: 2, most: 1 });
+    });
+
+    it('still charges each order of a user once', async () => {
+      const { orders, gauge } = await follow(Idempotent);
+      for (const id of ['7', '8', '7']) await orders.pay('ada', order(id));
+      expect(gauge.runs).toBe(2);
+    });
+  });
+
+  it('is advised no position', async () => {
+    expect(await messageOf(() => define(DistributedLock('order:<orderId>')))).not.toMatch(/<\d/);
+  });
+});
+
+describe('on three instances', () => {
+  useVirtualTime();
+
+  const EVERY_SECOND = '* * * * * *';
+
+  async function startInstances(providers: ModuleMetadata['providers'] = []) {
+    const store = memoryStore();
+    // The warning is only for a store that other instances can reach.
+    Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } });
+    const instances = [];
+    for (let count = 0; count < 3; count += 1)
+      instances.push(await start({ imports: [ScheduleModule.forRoot()], providers }, store));
+    return instances;
+  }
+
+  it('a scheduled lock then runs each tick once, and one run at a time', async () => {
+    const jobWith = (decorators: MethodDecorator[], body: () => Promise<void>) => {
+      class Mails {
+        @stack(Cron(EVERY_SECOND), ...decorators)
+        async send() {
+          await body();
+        }
+      }
+      return Mails;
+    };
+    const lock = DistributedLock('mails');
+    const warned = await startInstances([jobWith([lock], async () => undefined)]);
+    const [warning] = warned[0]!.log.warnings;
+    expect(warning).toContain('@OnOneInstance()');
+
+    const gauge = new Gauge();
+    const decorators = /keep the lock/.test(warning!) ? [OnOneInstance(), lock] : [OnOneInstance()];
+    // The first run outlasts two ticks.
+    const body = () => gauge.run(gauge.runs === 0 ? 2_500 : 10);
+    await elapse(1_500 - (Date.now() % 1_000));
+    const instances = await startInstances([jobWith(decorators, body)]);
+    await elapse(5_000);
+    expect(gauge).toMatchObject({ runs: 5, most: 1 });
+    expect(instances.flatMap(({ log }) => [...log.warnings, ...log.errors])).toEqual([]);
+  });
+
+  it("a job's key with an argument then gives each tenant one report per tick", async () => {
+    const message = await messageOf(() => {
+      class Reports {
+        @OnOneInstance('report:<tenant>')
+        async send(_tenant: string) {}
+      }
+      return Reports;
+    });
+    expect(message).toMatch(/runJob\(\).* with the scheduled time as its tick/);
+    expect(message).not.toMatch(/@DistributedLock|Date/);
+
+    const sent: string[] = [];
+    let started = 0;
+    @Injectable()
+    class Reports {
+      /** The instances reach a tick at different times, so that a lock alone would let each of them send. */
+      private readonly delay = 100 * started++;
+
+      constructor(
+        private readonly locks: LockService,
+        private readonly scheduler: SchedulerRegistry,
+      ) {}
+
+      @Cron(EVERY_SECOND, { name: 'reports' })
+      async sendAll() {
+        await elapse(this.delay);
+        const tick = this.scheduler.getCronJob('reports');
+        for (const tenant of ['north', 'south'])
+          await this.locks.runJob(lockKey`report:${tenant}`, { tick }, () => sent.push(tenant));
+      }
+    }
+    await elapse(1_500 - (Date.now() % 1_000));
+    await startInstances([Reports]);
+    await elapse(2_000);
+    expect(sent).toEqual(['north', 'south', 'north', 'south']);
+  });
+});
+
+it('a @GrpcStreamMethod() then receives every message, also those that arrive while it waits', async () => {
+  @Controller()
+  class Refused {
+    @GrpcStreamMethod('Files')
+    @DistributedLock('file')
+    async upload() {}
+  }
+  expect(await messageOf(() => start({ controllers: [Refused] }))).toContain(
+    'Use @GrpcStreamCall(), and move the decorator to a service method that reads the call with for await',
+  );
+
+  @Injectable()
+  class Files {
+    @DistributedLock('file', { wait: '1m' })
+    async save(call: Readable) {
+      const parts: number[] = [];
+      for await (const { part } of call as AsyncIterable<{ part: number }>) parts.push(part);
+      return { parts };
+    }
+  }
+  @Controller()
+  class Uploads {
+    constructor(private readonly files: Files) {}
+
+    @GrpcStreamCall('Files')
+    async upload(call: ServerReadableStream<object, object>, respond: sendUnaryData<object>) {
+      respond(null, await this.files.save(call));
+    }
+  }
+  const grpc = await grpcEndpoint(`message Chunk { int32 part = 1; } message Summary { repeated int32 parts = 1; }
+    service Files { rpc Upload (stream Chunk) returns (Summary); }`);
+  const { app, log } = await compile({ controllers: [Uploads], providers: [Files] });
+  const server = app.createNestMicroservice({ ...grpc.transport, logger: log });
+  await server.listen();
+  cleanUps.push(() => server.close(), grpc.close);
+
+  const rival = await server.get(LockService).acquire('file');
+  const reply = new Promise((resolve) => {
+    const stream = grpc.method('Files', 'Upload')(new Metadata(), (error, summary) => resolve(error ?? summary));
+    for (const part of [1, 2, 3, 4, 5]) stream.write({ part });
+    stream.end();
+  });
+  await until(async () => (await keysOf(server).waiting('file')) === 1);
+  await rival.release();
+  expect(await reply).toEqual({ parts: [1, 2, 3, 4, 5] });
+});
