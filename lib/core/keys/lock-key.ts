@@ -1,7 +1,7 @@
 import { unwrapBsonId } from '../../utils/bson-id.js';
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { isObject } from '../options/rules.js';
+import { hasMethod, isObject } from '../options/rules.js';
 
 /**
  * A placeholder that was not substituted. It cannot match a value, because {@link valueEncoder} escapes `<` and `{`.
@@ -173,7 +173,7 @@ function textOf(value: unknown, name: string, callSite: string): string {
 function adviceFor(value: unknown): string {
   if (!isObject(value) || Array.isArray(value)) return '';
   // The toString() of a date depends on the time zone, and that of most objects is the same for all of them.
-  if (typeof value['toISOString'] === 'function')
+  if (hasMethod(value, 'toISOString'))
     return 'Use its toISOString(), as in the key function (day: Date) => lockKey`report:${day.toISOString()}`. ';
   // The brand of the package `long`. Its properties are halves of the number, so neither identifies it.
   if (value['__isLong__'] === true) {

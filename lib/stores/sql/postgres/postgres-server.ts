@@ -47,13 +47,13 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   const { address } = settings;
   await requireSupportedVersion(run, address);
   const { rows } = await run(schemaQuery(settings, user), []);
-  const { schema, role, read_only: readOnly, synchronous_commit: synchronousCommit } = rows[0] ?? {};
+  const { schema: searchPathSchema, role, read_only: readOnly, synchronous_commit: synchronousCommit } = rows[0] ?? {};
   if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
-  const found = settings.schema ?? usableSchema(schema, address, user.callSite);
+  const schema = settings.schema ?? usableSchema(searchPathSchema, address, user.callSite);
   return {
-    schema: found,
+    schema,
     role: readText(role, 'role'),
-    lossySetting: synchronousCommit === 'off' ? asynchronousCommit(found) : undefined,
+    lossySetting: synchronousCommit === 'off' ? asynchronousCommit(schema) : undefined,
   };
 }
 
