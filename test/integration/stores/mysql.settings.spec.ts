@@ -48,7 +48,9 @@ const ISOLATION = onMysql ? 'transaction_isolation' : 'tx_isolation';
 
 const SETTINGS: Record<string, Outcome> = {
   'innodb_flush_log_at_trx_commit = 1': {},
-  'innodb_flush_log_at_trx_commit = 0': { warnsOf: 'innodb_flush_log_at_trx_commit = 0' },
+  'innodb_flush_log_at_trx_commit = 0': {
+    warnsOf: { setting: 'innodb_flush_log_at_trx_commit = 0', fix: 'Set it to 1' },
+  },
   'sql_safe_updates = ON': {},
   'sql_safe_updates = ON; sql_select_limit = 1000; max_join_size = 1000000': {},
   "binlog_format = 'MIXED'; sql_safe_updates = ON": {},

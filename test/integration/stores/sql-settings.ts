@@ -30,8 +30,8 @@ export interface Outcome {
   readonly refused?: RegExp;
   /** The error of the features that run in the application's transaction. */
   readonly inTransaction?: RegExp;
-  /** The setting that the only warning of each store names. */
-  readonly warnsOf?: string;
+  /** The setting that the only warning of each store names, and the start of its remedy. */
+  readonly warnsOf?: { readonly setting: string; readonly fix: string };
 }
 
 export async function expectOutcome(database: Database, outcome: Outcome): Promise<void> {
@@ -55,7 +55,7 @@ async function expectStores(database: Database, { refused, warnsOf }: Outcome): 
   await expectOneJob(database);
 }
 
-async function expectWarnings(database: Database, setting: string | undefined): Promise<void> {
+async function expectWarnings(database: Database, warning: Outcome['warnsOf']): Promise<void> {
   const [store, records] = [database.store(), database.records()];
   const warnings: string[] = [];
   records.onWarning = (warning) => warnings.push(warning);
@@ -63,10 +63,8 @@ async function expectWarnings(database: Database, setting: string | undefined): 
   await open(records);
 
   expect([...(store.warnings ?? []), ...warnings]).toEqual(
-    (setting ? ['a held lock can be granted again', 'a completed call can run again'] : []).map((consequence) =>
-      expect.stringMatching(
-        new RegExp(`has ${setting}, so a crash .* ${consequence}\\. (Set it to 1|Give the store a role of its own)`),
-      ),
+    (warning ? ['a held lock can be granted again', 'a completed call can run again'] : []).map((consequence) =>
+      expect.stringMatching(new RegExp(`has ${warning?.setting}, so a crash .* ${consequence}\\. ${warning?.fix}`)),
     ),
   );
 }
