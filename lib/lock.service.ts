@@ -16,6 +16,7 @@ import {
 import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
+import { refusingStreams } from './nest/decorators/promised-stream.js';
 import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
@@ -83,6 +84,7 @@ export class LockService {
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
    * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
+   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the release
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;
@@ -104,7 +106,7 @@ export class LockService {
   ): Promise<T> {
     return attempt(() => {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
-      return this.runtime.withLock(keys, given, run);
+      return this.runtime.withLock(keys, given, refusingStreams(run, 'withLock()'));
     });
   }
 
@@ -114,13 +116,14 @@ export class LockService {
    *
    * @returns the result of `body`, or `undefined` if this instance skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
+   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the job
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
     const { job, tick } = readJobCall(key, given);
     const { jobs } = this.runtime;
-    return jobs.runTick(job, tick, (scheduled) => jobs.run(job, scheduled, run));
+    return jobs.runTick(job, tick, (scheduled) => jobs.run(job, scheduled, refusingStreams(run, 'runJob()')));
   }
 
   /**
@@ -145,12 +148,14 @@ export class LockService {
    * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`, and `template` to the key
    * @throws LockShutdownError if the application shuts down during the wait
    * @throws the `reason` of `options.signal` if it aborts during the wait
+   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the term
    */
   campaign<T>(key: string, options: CampaignOptions | undefined, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
   async campaign<T>(key: string, options: CampaignOptions | LockBody<T> | undefined, body?: LockBody<T>): Promise<T> {
     const { given, run } = optionsAndBody<CampaignOptions, LockBody<T>>(options, body, 'campaign');
-    return new Campaign(this.runtime, key, given, 'campaign()').run((lock) => run(lock));
+    const checked = refusingStreams(run, 'campaign()');
+    return new Campaign(this.runtime, key, given, 'campaign()').run((lock) => checked(lock));
   }
 
   /**

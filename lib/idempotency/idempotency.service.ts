@@ -2,6 +2,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
+import { refusingStreams } from '../nest/decorators/promised-stream.js';
 import { fingerprintOf } from './fingerprint.js';
 import { readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
 import { IdempotencyRuntime } from './idempotency-runtime.js';
@@ -25,6 +26,8 @@ export class IdempotencyService {
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
    * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run
+   * @throws LockOptionsError if `callback` returns a cold Observable or an async generator, which would run after the
+   *   call has been recorded
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;
@@ -37,7 +40,8 @@ export class IdempotencyService {
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, callSite);
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
-    return this.runtime.run({ key, fingerprint, options: given, callSite, execute: () => execute(run) });
+    const checked = refusingStreams(run, callSite);
+    return this.runtime.run({ key, fingerprint, options: given, callSite, execute: () => execute(checked) });
   }
 
   /**

@@ -1,4 +1,4 @@
-// A method that is locked as a promise can still resolve to a stream.
+// A method that is locked as a promise, or the callback of a manual call, can still resolve to a stream.
 import { AsyncResource } from 'node:async_hooks';
 import { Observable, takeWhile } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
@@ -38,4 +38,34 @@ export function refuseStream(result: unknown, callSite: string): unknown {
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
       `${DECLARATIONS[shape]}. If the stream needs no lock, set returns: 'promise'`,
   );
+}
+
+/** Without `defaultValue`, a handler that emits nothing fails after its work. */
+const HOW_TO_CONSUME = {
+  observable:
+    'await lastValueFrom(…, { defaultValue: undefined }). In an interceptor, also wrap the whole call in from()',
+  asyncIterable: 'for await',
+};
+
+/**
+ * Whether an Observable is a Subject, or is connectable like the result of `ClientProxy.emit()`. Its work needs no
+ * subscriber, so a refusal would come after that work, and a retry would repeat it.
+ */
+const isHot = (observable: object): boolean => 'next' in observable || 'connect' in observable;
+
+/** Wraps the callback of a manual call, so that it throws instead of returning a stream whose work has not begun. */
+export function refusingStreams<A extends unknown[], T>(
+  callback: (...args: A) => T | Promise<T>,
+  callSite: string,
+): (...args: A) => Promise<T> {
+  return async (...args) => {
+    const result = await callback(...args);
+    const shape = streamShapeOf(result);
+    if (shape === undefined || (shape === 'observable' && isHot(result as object))) return result;
+    throw optionError(
+      callSite,
+      'the callback returned a stream, which would run after the call has ended. ' +
+        `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}`,
+    );
+  };
 }
