@@ -2,13 +2,14 @@ import {
   ConfigurableModuleBuilder,
   Inject,
   Injectable,
+  Logger,
   Module,
   type DynamicModule,
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { optionError } from '../core/options/index.js';
+import { durationUnitWarnings, optionError } from '../core/options/index.js';
 import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
@@ -32,6 +33,8 @@ import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
 import { refuseUnscopedHeader } from './operation.js';
+
+const logger = new Logger('IdempotencyModule');
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'IdempotencyService of IdempotencyModule.forRoot()';
@@ -91,6 +94,7 @@ function configuredProviders(): Provider[] {
       useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
         ref.start(async () => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
+          for (const warning of durationUnitWarnings(options, 'IdempotencyModule')) logger.warn(warning);
           shutdown.join({
             module: 'IdempotencyModule',
             begin: () => runtime.beginShutdown(),

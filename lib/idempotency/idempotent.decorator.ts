@@ -1,4 +1,5 @@
 import {
+  Logger,
   StreamableFile,
   UnsupportedMediaTypeException,
   type ExecutionContext,
@@ -8,7 +9,7 @@ import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
 import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
 import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
-import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
+import { durationUnitWarnings, isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
 import {
@@ -110,6 +111,7 @@ type Settings = ReturnType<typeof readDecoratorOptions>;
 /** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
 const identities = new WeakMap<object, CallIdentity>();
 
+const logger = new Logger('IdempotencyModule');
 const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
 
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
@@ -155,6 +157,7 @@ export function Idempotent(
     const method = decoratedMethod(use, target, name, descriptor);
     const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
     const given = readDecoratorOptions(options, callSite);
+    for (const warning of durationUnitWarnings(options, callSite)) logger.warn(warning);
     const info = methodInfo(target, name, method, callSite);
     checkUse(key, info);
     refuseStreams(target, name, method, callSite);

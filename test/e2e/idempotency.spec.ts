@@ -320,7 +320,7 @@ describe('IdempotencyService', () => {
       throw new Error(forged);
     };
     const records = memoryRecords();
-    const idempotency = await service({ records, lockTtl: 100 });
+    const idempotency = await service({ records, lockTtl: '100ms' });
     await records.acquire('unreadable', 'owner', '', 1_000);
     await records.complete('unreadable', 'owner', `${forged}.a.b.c`, 1_000);
     await expect(idempotency.run('unreadable', () => 1)).rejects.toThrow();

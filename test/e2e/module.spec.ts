@@ -13,9 +13,9 @@ import {
   type LockModuleOptions,
   type LockStore,
 } from '../../lib/index.js';
-import { IdempotencyModule } from '../../lib/idempotency/index.js';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { memoryStore } from '../../lib/stores/memory/index.js';
+import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
@@ -347,6 +347,41 @@ describe('LockModule', () => {
       "@DistributedLock('job') on Jobs.run: ttl is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
       "LockModule: wait is 5, which is 5 ms. Write '5s' for seconds, or '5ms' for milliseconds.",
       "LockModule: maxHold is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
+    ]);
+  });
+
+  it('warns of such durations for idempotency, jobs and elections too, unless they have a unit', async () => {
+    using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+    @LeaderElection('feed', { ttl: 30 })
+    class Suspicious {
+      @Idempotent('pay:<0>', { retain: 3600, lockTtl: 120 })
+      async pay(_id: string) {}
+
+      @WithoutOverlapping({ ttl: 60, maxHold: 600 })
+      async run() {}
+    }
+    @LeaderElection('feed', { ttl: '30ms' })
+    class Plausible {
+      @Idempotent('pay:<0>', { retain: '3600ms', lockTtl: 1_000 })
+      async pay(_id: string) {}
+
+      @Idempotent('refund:<0>', { retain: 3_600_000 })
+      async refund(_id: string) {}
+
+      @WithoutOverlapping('job')
+      async run() {}
+    }
+    void [Suspicious, Plausible];
+    const app = await compile(IdempotencyModule.forRoot({ records: memoryRecords(), retain: 86_400, wait: 30 }));
+    await app.close();
+    expect(warn.mock.calls.map(([line]) => String(line).split(', which is')[0])).toEqual([
+      "@Idempotent('pay:<0>') on Suspicious.pay: retain is 3600",
+      "@Idempotent('pay:<0>') on Suspicious.pay: lockTtl is 120",
+      '@WithoutOverlapping() on Suspicious.run: ttl is 60',
+      '@WithoutOverlapping() on Suspicious.run: maxHold is 600',
+      '@LeaderElection("feed"): ttl is 30',
+      'IdempotencyModule: retain is 86400',
+      'IdempotencyModule: wait is 30',
     ]);
   });
 

@@ -285,6 +285,8 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
 /** For each option, the value below which a plain number was probably meant as seconds. */
 const MIN_PLAUSIBLE_MS: Readonly<Record<string, number>> = {
   ttl: 1000,
+  lockTtl: 1000,
+  retain: 3_600_000,
   maxHold: 1000,
   minHold: 100,
   shutdownTimeout: 100,

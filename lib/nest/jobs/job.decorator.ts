@@ -1,5 +1,6 @@
+import { Logger } from '@nestjs/common';
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
-import { optionError } from '../../core/options/index.js';
+import { durationUnitWarnings, isObject, optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
 import {
   decoratedMethod,
@@ -11,6 +12,8 @@ import {
 } from '../method-decorator.js';
 import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledRun } from './scheduler.js';
+
+const logger = new Logger('LockModule');
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
@@ -65,6 +68,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
     const callSite = `${use} on ${job.name}`;
     job.configure(kind, given, callSite);
+    if (isObject(given)) for (const warning of durationUnitWarnings(given, callSite)) logger.warn(warning);
     // The other job decorator has already wrapped the method.
     if (declared !== undefined) return;
     if (returnShape(target, name, method, callSite) !== 'promise') throw streamError(callSite);
