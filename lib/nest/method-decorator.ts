@@ -22,7 +22,7 @@ export function refuseBareUse(use: string, first: unknown): void {
 }
 
 /**
- * Returns the method that a decorator is applied to.
+ * Returns the method that a decorator is applied to, and puts it into the descriptor if that lacks it.
  *
  * @param use the decorator as written in the source
  * @throws LockOptionsError if the target is not an instance method
@@ -45,18 +45,20 @@ export function decoratedMethod(
   if (typeof descriptor === 'number') throw new LockOptionsError(`${where}, on a parameter. ${fix}`);
   if (typeof target === 'function') throw new LockOptionsError(`${where}, which is static. ${fix}`);
   if (descriptor === undefined) throw new LockOptionsError(`${where}, which is a property. ${fix}`);
-  const { get, set, value } = descriptor as { get?: unknown; set?: unknown; value?: unknown };
-  if (get !== undefined || set !== undefined) {
-    // The prototype keeps the method until all decorators have been applied.
-    const isMethod = typeof Reflect.getOwnPropertyDescriptor(target, name)?.value === 'function';
+  const given = descriptor as { get?: unknown; set?: unknown; value?: unknown };
+  // The prototype keeps the method until all decorators have been applied.
+  const onPrototype: unknown = Reflect.getOwnPropertyDescriptor(target, name)?.value;
+  if (given.get !== undefined || given.set !== undefined) {
     throw new LockOptionsError(
-      isMethod
+      typeof onPrototype === 'function'
         ? `${where}, above a decorator such as @autobind, which has turned the method into an accessor. Swap the two decorators.`
         : `${where}, which is an accessor. ${fix}`,
     );
   }
-  if (typeof value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
-  return value as Method;
+  // A decorator that returns an empty descriptor, as the usual mock of @Transactional() does, leaves the method in place.
+  given.value ??= onPrototype;
+  if (typeof given.value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
+  return given.value as Method;
 }
 
 /**

@@ -15,10 +15,12 @@ import {
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { of, tap, type Observable } from 'rxjs';
-import { DistributedLock, LockKey, LockService } from '../../lib/index.js';
+import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { DistributedLock, LockKey, LockService, WithoutOverlapping } from '../../lib/index.js';
+import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { nextTurn } from '../support/time.js';
-import { lockModule } from '../support/nest/application.js';
+import { Gauge, lockModule, stack } from '../support/nest/application.js';
 import { listen } from '../support/nest/platforms.js';
 
 /** What happened, in order. */
@@ -150,5 +152,40 @@ describe('other decorators that wrap the method', () => {
     const response = await fetch(`${url}/cached/7`);
     expect([response.status, await response.text()]).toEqual([200, '7 under order:7']);
     expect((await fetch(`${url}/cached/7?other`)).status).toBe(423);
+  });
+});
+
+describe('beside a mock of @Transactional() that returns an empty descriptor', () => {
+  const mocked: MethodDecorator = () => ({});
+
+  describe.each<[string, MethodDecorator, number]>([
+    ['@DistributedLock', DistributedLock('order:<orderId>'), 2],
+    ['@Idempotent', Idempotent('order:<orderId>'), 1],
+    ['@WithoutOverlapping', WithoutOverlapping(), 1],
+  ])('%s', (_, decorator, runs) => {
+    it.each([
+      ['above', [decorator, mocked]],
+      ['below', [mocked, decorator]],
+    ])('works %s it', async (_, decorators) => {
+      const gauge = new Gauge();
+      @Injectable()
+      class Payments {
+        @stack(...decorators)
+        async pay(orderId: string) {
+          await gauge.run();
+          return orderId;
+        }
+      }
+      const imports = [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })];
+      const app = await Test.createTestingModule({ imports, providers: [Payments] })
+        .setLogger(silent)
+        .compile();
+      await app.init();
+      const payments = app.get(Payments);
+      const [first] = await Promise.all([payments.pay('7'), payments.pay('7')]);
+      await app.close();
+      expect(first).toBe('7');
+      expect(gauge).toMatchObject({ runs, most: 1 });
+    });
   });
 });
