@@ -4,7 +4,7 @@ import { fakeLockService } from '../../../lib/testing/index.js';
 import type { LockService } from '../../../lib/index.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
-// An event listener may abort the signal of the call that emitted the event.
+// An event listener may abort the signal of the call that emitted the event, or change the subscriptions.
 useVirtualTime();
 
 let locks: LockService;
@@ -46,4 +46,27 @@ it('a signal shared by many waits cancels all of them', async () => {
   expect(ends.map(({ status }) => status)).toEqual(Array(5).fill('rejected'));
   await lock.release();
   await expect(other).resolves.toBe('ran');
+});
+
+it('a listener that subscribes again receives each event once', async () => {
+  let calls = 0;
+  function subscribeOnce(): void {
+    const unsubscribe = locks.on('acquired', () => {
+      unsubscribe();
+      // The limit turns an endless loop into a failure.
+      if ((calls += 1) < 100) subscribeOnce();
+    });
+  }
+  subscribeOnce();
+  for (const key of ['a', 'b']) await locks.withLock(key, () => undefined);
+  expect(calls).toBe(2);
+});
+
+it('a listener that an earlier one has unsubscribed is not called', async () => {
+  const called: string[] = [];
+  locks.on('acquired', () => unsubscribe());
+  const unsubscribe = locks.on('acquired', () => called.push('second'));
+  locks.on('acquired', () => called.push('third'));
+  await locks.withLock('k', () => undefined);
+  expect(called).toEqual(['third']);
 });

@@ -46,7 +46,10 @@ export class EventHub<Events> {
     this.channels.get(name)?.publish(event);
     const listeners = this.#listeners.get(name) as Set<(event: Events[E]) => unknown> | undefined;
     if (listeners === undefined) return;
-    for (const listener of listeners) {
+    // A copy, because a listener that subscribes again would otherwise receive this event without end.
+    for (const listener of [...listeners]) {
+      // An earlier listener may have unsubscribed it.
+      if (!listeners.has(listener)) continue;
       try {
         // An async listener fails by rejecting, which the catch block does not see.
         const result = listener(event);
