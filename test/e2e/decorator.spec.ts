@@ -458,6 +458,18 @@ describe('@DistributedLock on a service', () => {
     await expect(service.key()).rejects.toMatchObject({ code: 'LOCK_KEY' });
   });
 
+  it('leaves no unhandled rejection if an async condition rejects', async () => {
+    @Injectable()
+    class Service {
+      @DistributedLock('k', { condition: (() => Promise.reject(new Error('later'))) as never })
+      async run(): Promise<void> {}
+    }
+    const { it: service } = await start(Service);
+    await expect(service.run()).rejects.toThrow(/condition returned an object \(Promise\)/);
+    // Node.js reports an unhandled rejection at the end of the turn, and Jest then fails the test.
+    await elapse(1);
+  });
+
   it('works from onModuleInit and without HTTP', async () => {
     let during: string | undefined;
     @Injectable()
