@@ -123,7 +123,7 @@ function explain(
 ): LockError | undefined {
   const { key, settings } = lock;
   const { errno } = serverError(error);
-  if (errno === NO_SAVEPOINT) return notInTransaction(settings.callSite, key, 'START TRANSACTION', error);
+  if (errno === NO_SAVEPOINT) return notInTransaction(settings.callSite, key, 'mysql', error);
   if (errno === NOT_PREPARED) {
     return optionError(
       settings.callSite,

@@ -428,5 +428,5 @@ async function requireTransaction(session: Executor, key: string): Promise<void>
     throw error;
   }
   await session.execute('COMMIT');
-  throw notInTransaction(CALL_SITE, key, 'BEGIN IMMEDIATE', undefined);
+  throw notInTransaction(CALL_SITE, key, 'sqlite', undefined);
 }

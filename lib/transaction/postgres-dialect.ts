@@ -111,7 +111,7 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
     `SELECT code, message, token FROM jsonb_to_record(${jsonIn(setting)})
      AS outcome (hash text, code text, message text, token text) WHERE hash = '${hash}'`,
   );
-  if (outcome === undefined) throw notInTransaction(settings.callSite, key, 'BEGIN', undefined);
+  if (outcome === undefined) throw notInTransaction(settings.callSite, key, 'postgres', undefined);
   return outcome;
 }
 

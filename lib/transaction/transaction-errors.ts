@@ -1,6 +1,8 @@
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { serverError, sqliteSays } from '../sql/library-errors.js';
+import type { SqlDialect } from '../sql/libraries/common/client.js';
+import { ONE_LOCK_ADVICE } from '../sql/libraries/sqlite.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql/tables/sqlite-ddl.js';
@@ -56,12 +58,19 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
   );
 }
 
-/** @param begin the statement that opens a transaction */
-export function notInTransaction(callSite: string, key: string, begin: string, cause: unknown): LockOptionsError {
+const OWN_CONNECTION = 'on a connection that no other request uses';
+const HOW_TO_BEGIN = {
+  postgres: `BEGIN first, ${OWN_CONNECTION}`,
+  mysql: `START TRANSACTION first, ${OWN_CONNECTION}`,
+  sqlite: `BEGIN IMMEDIATE first, ${OWN_CONNECTION}. ${ONE_LOCK_ADVICE}`,
+};
+
+/** Creates the error for a connection without an open transaction. */
+export function notInTransaction(callSite: string, key: string, dialect: SqlDialect, cause: unknown): LockOptionsError {
   return optionError(
     callSite,
     `tx is not in a transaction, so the lock on "${key}" would end at once. Pass the transaction that your library opened, ` +
-      `or run ${begin} first, on a connection that no other request uses`,
+      `or run ${HOW_TO_BEGIN[dialect]}`,
     cause,
   );
 }
@@ -113,7 +122,7 @@ export function explainFullLockTable(cause: unknown, key: string): LockUnavailab
   return new LockUnavailableError(
     `The call for "${key}" failed: ${detailOf(cause)}. PostgreSQL's lock table is probably full: it keeps each key until ` +
       'its transaction ends, and all sessions share room for about max_locks_per_transaction * max_connections keys. ' +
-      'Roll back, and commit in batches, for example of 100 keys, or raise max_locks_per_transaction.',
+      'Roll back, and commit in batches, for example of 100 keys.',
     { key, cause },
   );
 }

@@ -2,7 +2,7 @@ import { hasMethod } from '../../core/options/index.js';
 import { has, type Client, type Recognize, type SqlDialect, type Statement } from './common/client.js';
 import { affectedRows, driverRows } from './common/driver-results.js';
 import { callbackOf, notATransaction, unknownVersion } from './common/unusable.js';
-import { sqlite } from './sqlite.js';
+import { ONE_LOCK_ADVICE, sqlite } from './sqlite.js';
 
 const TESTED_VERSION = '0.45';
 
@@ -46,7 +46,7 @@ export function drizzle(db: unknown, recognize: Recognize): Client | undefined {
     transaction() {
       if (kind === 'SQLiteSyncDialect') {
         if (isTransaction)
-          return " that is synchronous, and ends at the first await. Run db.run('BEGIN IMMEDIATE') on a connection that no other request uses, and pass that db";
+          return ` that is synchronous, and ends at the first await. Run db.run('BEGIN IMMEDIATE') on a connection that no other request uses, and pass that db. ${ONE_LOCK_ADVICE}`;
         return sqlite(db.$client)?.transaction() ?? { connection: db, origin: dialect, isKnownOpen: false };
       }
       if (!isTransaction) return notATransaction(callbackOf('tx', 'db.transaction'));

@@ -15,6 +15,10 @@ interface Sqlite {
   readonly isTransaction?: boolean;
 }
 
+/** Ends the advice to run `BEGIN IMMEDIATE`. A second connection would wait for the write lock synchronously. */
+export const ONE_LOCK_ADVICE =
+  'Also put one lock, with one key, around all such transactions, or a second one blocks the event loop';
+
 /** Whether `db` has the interface of better-sqlite3 and `node:sqlite`. */
 export function isSqliteDatabase(db: unknown): db is Sqlite {
   // The packages sqlite3 and sql.js have both methods too, but their statements work differently.
@@ -36,7 +40,7 @@ export function sqlite(db: unknown): Client | undefined {
     transaction() {
       const reported = db.inTransaction ?? db.isTransaction;
       if (reported === false)
-        return ' with no transaction open. Run BEGIN IMMEDIATE first, on a connection that no other request uses';
+        return ` with no transaction open. Run BEGIN IMMEDIATE first, on a connection that no other request uses. ${ONE_LOCK_ADVICE}`;
       return { connection: db, origin: db, isKnownOpen: reported === true };
     },
   };

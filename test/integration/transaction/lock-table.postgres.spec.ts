@@ -36,7 +36,7 @@ it.each([
     };
     await expect(importRows(0, TOO_MANY)).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
-      detail: expect.stringMatching(/out of shared memory.*commit in batches.*max_locks_per_transaction/),
+      detail: expect.stringMatching(/out of shared memory.*commit in batches, for example of 100 keys\.$/),
       cause: { code: '53200' },
     });
     await tx.query('ROLLBACK');

@@ -1,12 +1,15 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import Database from 'better-sqlite3';
+import { drizzle } from 'drizzle-orm/better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { LockContendedError } from '../../../lib/index.js';
 import { sqliteSchema } from '../../../lib/stores/sql/sqlite/index.js';
+import { fakeLockService } from '../../../lib/testing/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
+import { nextTurn } from '../../support/time.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'once-'));
 const file = join(folder, 'shop.db');
@@ -46,6 +49,38 @@ it('runs the callback once per key in an SQLite transaction, and again after a r
   await expect(onceInTransaction(first, 'k', () => 1)).rejects.toThrow(
     /no transaction open. Run BEGIN IMMEDIATE first/,
   );
+});
+
+describe('the advice to run BEGIN IMMEDIATE', () => {
+  const refusal = (tx: object) => onceInTransaction(tx as never, 'k', () => 1);
+
+  it.each([
+    ['a connection', () => refusal(first)],
+    // Like node:sqlite before Node.js 22.16.
+    ['a connection that does not report its state', () => refusal({ prepare: first.prepare.bind(first), exec() {} })],
+    ['a transaction of Drizzle', () => drizzle(first).transaction((tx) => [refusal(tx)])[0]],
+  ])('includes a lock for %s', async (_, refuse) => {
+    await expect(refuse()).rejects.toThrow(/BEGIN IMMEDIATE.* one lock, with one key, around all such transactions/);
+  });
+
+  it('lets concurrent requests commit, each on a connection of its own', async () => {
+    const locks = fakeLockService();
+    async function handle(event: string) {
+      const connection = new Database(file, { timeout: 50 });
+      try {
+        return await locks.withLock('sqlite', async () => {
+          connection.exec('BEGIN IMMEDIATE');
+          const { result } = await onceInTransaction(connection, event, () => nextTurn().then(() => event));
+          connection.exec('COMMIT');
+          return result;
+        });
+      } finally {
+        connection.close();
+      }
+    }
+    const events = ['event:1', 'event:2', 'event:3', 'event:4'];
+    expect(await Promise.all(events.map(handle))).toEqual(events);
+  });
 });
 
 it('refuses a synchronous transaction, which commits before the callback could run', async () => {
