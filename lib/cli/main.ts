@@ -136,12 +136,12 @@ function isMissingClient({ cause }: LockOptionsError): boolean {
   return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
 }
 
-/** A store's advice to pass a client, which only an application can follow, and what applies to this tool instead. */
+/** A store's advice to pass a client or a pool, which only an application can follow, and its replacement here. */
 const CLIENT_ADVICE = [
   [/, or pass a (client|pool of it)/, ''],
   [
-    /Pass a (Cluster|client that has it)\b.*/,
-    'This tool takes no client. Use LockService or the inspector in the application.',
+    /(Pass a Cluster|Pass a client that has it|Give the store a pool)\b.*/,
+    'This tool takes no client or pool. Use LockService or the inspector in the application.',
   ],
   [/For Sentinel, .*/, 'For Sentinel, pass the URL of the current primary)'],
 ] as const;

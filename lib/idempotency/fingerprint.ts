@@ -30,8 +30,8 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   const refuse = (problem: string): never => {
     throw optionError(
       callSite,
-      `the fingerprint contains ${problem}, so calls cannot be compared. Use plain data that identifies the content, such as { id, amount }. ` +
-        'On @Idempotent(), return it from a function with the same parameters as the method',
+      `the fingerprint contains ${problem}, so calls cannot be compared. Set the option fingerprint to plain data that identifies the content, such as { id, amount }. ` +
+        'On @Idempotent(), set it to a function that returns that data, with the same parameters as the method',
     );
   };
   /** The digests of large objects, so that one with many references is encoded once. */

@@ -114,9 +114,7 @@ export function streamsGrpcResponses(call: EventEmitter): boolean {
 
 /** @throws LockOptionsError for a handler of a gRPC call whose client sends a stream */
 export function refuseGrpcStream(handler: object, callSite: string): void {
-  const fix =
-    'move the decorator to a service method that reads the call with for await. Call that inside try, and pass an error to the callback. ' +
-    `See ${section('Streams from the client', 'guides/transports.md')}`;
+  const fix = `move the decorator to a service method, as in ${section('Streams from the client', 'guides/transports.md')}`;
   switch (grpcStreamingOf(handler)) {
     case 'rx_stream':
       throw optionError(

@@ -224,7 +224,7 @@ describe('a fingerprint', () => {
     const idempotency = await service();
     for (const price of [new Money(100), new Money(999)]) {
       await expect(idempotency.run('k', { fingerprint: { price } }, () => price.pay())).rejects.toThrow(
-        'run(): the fingerprint contains an instance of Money',
+        /^run\(\): the fingerprint contains an instance of Money.* Set the option fingerprint/,
       );
     }
   });

@@ -886,7 +886,9 @@ describe('at start-up', () => {
     await app.init();
     const lines = logger.warn.mock.calls.map(([line]) => String(line)).filter((line) => line.includes('scheduled'));
     expect(lines).toHaveLength(1);
-    expect(lines[0]).toMatch(/'nightly'.* on Trap\.run is scheduled: each instance waits .* add @OnOneInstance\(\)/);
+    expect(lines[0]).toMatch(
+      /'nightly'.* on Trap\.run is scheduled: each instance waits .* add @OnOneInstance\('nightly:run'\)/,
+    );
   });
 });
 
@@ -981,6 +983,20 @@ describe('the keys of jobs', () => {
     for (const name of ['a', 'b']) await instance(name, subclasses(advised!));
     await elapse(MINUTE);
     expect(runs.sort()).toEqual(['eu', 'us']);
+  });
+
+  it('two jobs with one key are advised to keep its placeholders', async () => {
+    @Injectable()
+    class Regional {
+      readonly region = 'eu';
+
+      @OnOneInstance('sync:<this.region>')
+      async sync(): Promise<void> {}
+
+      @OnOneInstance('sync:<this.region>')
+      async export(): Promise<void> {}
+    }
+    expect(await start(Regional)).toContain("its own key, and keep any placeholders, as in 'export:<this.region>'");
   });
 
   it('a job whose lock has another key than its claim is referred to a common lock', () => {

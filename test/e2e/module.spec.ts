@@ -436,7 +436,9 @@ describe('LockModule', () => {
     await start(memoryStore());
     expect(warned).toEqual([]);
     await start(memoryStore(), memoryStore(), memoryStore());
-    expect(warned).toEqual([expect.stringMatching(/configures 3 LockModules.*LockModule\.forRoot\(\{ stores/)]);
+    expect(warned).toEqual([
+      expect.stringMatching(/configures 3 LockModules.*LockModule\.forRoot\(\{ stores.*locks and jobs/),
+    ]);
   });
 
   it.each([

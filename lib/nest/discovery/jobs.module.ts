@@ -143,7 +143,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       const fix =
         other?.job === one.job
           ? "They inherit one decorator, so add a property that distinguishes the classes to its key, as in 'sync:<this.region>'"
-          : "Give the newer one its own key, as in @OnOneInstance('nightly-export')";
+          : "Give the newer one its own key, and keep any placeholders, as in 'export:<this.region>' instead of 'sync:<this.region>'";
       throw new LockOptionsError(
         `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ${fix}.${exclusion}`,
       );

@@ -49,7 +49,7 @@ export class LockExplorer implements OnModuleInit {
     logger.warn(
       `This application configures ${runtimes.length} LockModules, each with its own LockService: locks of one do not ` +
         'exclude locks of another, unless their stores are the same backend with the same prefix. To use several stores, configure one module: ' +
-        "LockModule.forRoot({ stores: { default: …, other: … } }), and give the locks of the second one store: 'other'.",
+        "LockModule.forRoot({ stores: { default: …, other: … } }), and give the locks and jobs of the second one store: 'other'.",
     );
   }
 
@@ -64,7 +64,7 @@ export class LockExplorer implements OnModuleInit {
         refuseGrpcStream(method, callSite);
         const resolved = this.runtime.resolve(options, callSite);
         const backend = this.runtime.backendFor(resolved, callSite);
-        const warning = jobs.length === 0 ? scheduledLockWarning(method, lock, resolved) : undefined;
+        const warning = jobs.length === 0 ? scheduledLockWarning(name, method, lock, resolved) : undefined;
         // A process-local store has no other instances that could repeat the job.
         if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
           logger.warn(warning);
@@ -75,8 +75,9 @@ export class LockExplorer implements OnModuleInit {
 
 /** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
 function scheduledLockWarning(
+  name: string,
   method: object,
-  { callSite }: LockMetadata,
+  { callSite, options }: LockMetadata,
   { wait, minHold }: ResolvedLockOptions,
 ): string | undefined {
   if (!isScheduled(method) || minHold > 0) return undefined;
@@ -84,8 +85,10 @@ function scheduledLockWarning(
     wait > 0
       ? 'each instance waits for its turn, then runs the job again'
       : 'instances that start late run the job again';
+  // The default key, Class.method, can be that of another application's job. The lock's key alone can be shared too.
+  const key = [options.template ?? 'my-app', name].flat().join(':');
   return (
-    `${callSite} is scheduled: ${why}. For one run per tick, add @OnOneInstance() above the lock, and keep the lock, so that runs do not overlap. ` +
-    "If the lock's key differs between instances, as 'sync:<this.region>' does, give @OnOneInstance() that key too."
+    `${callSite} is scheduled: ${why}. For one run per tick, add @OnOneInstance('${key}') above the lock, and keep the lock, so that runs do not overlap. ` +
+    "No other job on the store may have that key, in any application. If the lock's key differs between instances, the job's key must too, as with <this.region>."
   );
 }

@@ -1,19 +1,26 @@
 // Provokes a message, does what it says, and checks the promise that the code had.
-import { Metadata, type sendUnaryData, type ServerReadableStream } from '@grpc/grpc-js';
+import {
+  Metadata,
+  status,
+  type sendUnaryData,
+  type ServerDuplexStream,
+  type ServerReadableStream,
+} from '@grpc/grpc-js';
 import { describe, expect, it } from '@jest/globals';
-import { Controller, Injectable, type ModuleMetadata } from '@nestjs/common';
+import { Controller, Injectable, type ModuleMetadata, type Type } from '@nestjs/common';
 import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import type { Readable } from 'node:stream';
+import type { Duplex, Readable } from 'node:stream';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
+import { pages } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { ErrorLog, Gauge, keysOf, lockModule, stack } from '../../support/nest/application.js';
-import { grpcEndpoint } from '../../support/nest/grpc.js';
+import { grpcEndpoint, type GrpcEndpoint } from '../../support/nest/grpc.js';
 import { elapse, until } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
@@ -36,6 +43,14 @@ async function start(metadata: ModuleMetadata, store?: LockStore) {
   await app.init();
   cleanUps.push(() => app.close());
   return { app, log };
+}
+
+async function serveGrpc(metadata: ModuleMetadata, grpc: GrpcEndpoint) {
+  const { app, log } = await compile(metadata);
+  const server = app.createNestMicroservice({ ...grpc.transport, logger: log });
+  await server.listen();
+  cleanUps.push(() => server.close(), grpc.close);
+  return server;
 }
 
 const messageOf = async (provoke: () => unknown) => (await failureOf(Promise.resolve().then(provoke))).message;
@@ -102,10 +117,16 @@ describe('on three instances', () => {
 
   const EVERY_SECOND = '* * * * * *';
 
-  async function startInstances(providers: ModuleMetadata['providers'] = []) {
+  /** The warning is only for a store that other instances can reach. */
+  function networkStore() {
     const store = memoryStore();
-    // The warning is only for a store that other instances can reach.
-    Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } });
+    return Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } });
+  }
+
+  /** Returns the decorator that the warning of a scheduled lock shows. */
+  const advisedIn = (warning = '') => OnOneInstance(/add @OnOneInstance\((?:'(.+?)')?\)/.exec(warning)![1]);
+
+  async function startInstances(providers: ModuleMetadata['providers'] = [], store = networkStore()) {
     const instances = [];
     for (let count = 0; count < 3; count += 1)
       instances.push(await start({ imports: [ScheduleModule.forRoot()], providers }, store));
@@ -125,10 +146,9 @@ describe('on three instances', () => {
     const lock = DistributedLock('mails');
     const warned = await startInstances([jobWith([lock], async () => undefined)]);
     const [warning] = warned[0]!.log.warnings;
-    expect(warning).toContain('@OnOneInstance()');
 
     const gauge = new Gauge();
-    const decorators = /keep the lock/.test(warning!) ? [OnOneInstance(), lock] : [OnOneInstance()];
+    const decorators = /keep the lock/.test(warning!) ? [advisedIn(warning), lock] : [advisedIn(warning)];
     // The first run outlasts two ticks.
     const body = () => gauge.run(gauge.runs === 0 ? 2_500 : 10);
     await elapse(1_500 - (Date.now() % 1_000));
@@ -136,6 +156,37 @@ describe('on three instances', () => {
     await elapse(5_000);
     expect(gauge).toMatchObject({ runs: 5, most: 1 });
     expect(instances.flatMap(({ log }) => [...log.warnings, ...log.errors])).toEqual([]);
+  });
+
+  it('scheduled locks of the same name in two applications and two regions then each run once per tick', async () => {
+    const runs: string[] = [];
+    const deployments = [
+      ['billing', 'eu', 'invoices:<this.region>'],
+      ['billing', 'us', 'invoices:<this.region>'],
+      ['shop', 'eu', 'carts'],
+    ] as const;
+    const services: Type[] = [];
+    for (const [application, region, key] of deployments) {
+      const serviceWith = (...decorators: MethodDecorator[]) => {
+        class TasksService {
+          readonly region = region;
+
+          @stack(Cron(EVERY_SECOND), ...decorators, DistributedLock(key))
+          async handleCron() {
+            runs.push(`${application} ${region}`);
+          }
+        }
+        return TasksService;
+      };
+      const { log } = await start({ providers: [serviceWith()] }, networkStore());
+      services.push(serviceWith(advisedIn(log.warnings[0])));
+    }
+
+    await elapse(1_500 - (Date.now() % 1_000));
+    const store = networkStore();
+    for (const service of services) await startInstances([service], store);
+    await elapse(1_000);
+    expect(runs.sort()).toEqual(['billing eu', 'billing us', 'shop eu']);
   });
 
   it("a job's key with an argument then gives each tenant one report per tick", async () => {
@@ -184,7 +235,7 @@ it('a @GrpcStreamMethod() then receives every message, also those that arrive wh
     async upload() {}
   }
   expect(await messageOf(() => start({ controllers: [Refused] }))).toContain(
-    'Use @GrpcStreamCall(), and move the decorator to a service method that reads the call with for await',
+    'Use @GrpcStreamCall(), and move the decorator to a service method, as in "Streams from the client"',
   );
 
   @Injectable()
@@ -207,10 +258,7 @@ it('a @GrpcStreamMethod() then receives every message, also those that arrive wh
   }
   const grpc = await grpcEndpoint(`message Chunk { int32 part = 1; } message Summary { repeated int32 parts = 1; }
     service Files { rpc Upload (stream Chunk) returns (Summary); }`);
-  const { app, log } = await compile({ controllers: [Uploads], providers: [Files] });
-  const server = app.createNestMicroservice({ ...grpc.transport, logger: log });
-  await server.listen();
-  cleanUps.push(() => server.close(), grpc.close);
+  const server = await serveGrpc({ controllers: [Uploads], providers: [Files] }, grpc);
 
   const rival = await server.get(LockService).acquire('file');
   const reply = new Promise((resolve) => {
@@ -221,4 +269,40 @@ it('a @GrpcStreamMethod() then receives every message, also those that arrive wh
   await until(async () => (await keysOf(server).waiting('file')) === 1);
   await rival.release();
   expect(await reply).toEqual({ parts: [1, 2, 3, 4, 5] });
+});
+
+it('a bidirectional call then ends, with its replies or with the status of a busy key', async () => {
+  const guide = pages().find(({ file }) => file === 'docs/guides/transports.md')!.text;
+  for (const form of ['call.iterator({ destroyOnReturn: false })', 'call.end()', "call.emit('error', error)"])
+    expect(guide).toContain(form);
+
+  @Injectable()
+  class Rooms {
+    @DistributedLock('room', { wait: 0 })
+    async echo(call: Duplex) {
+      for await (const line of call.iterator({ destroyOnReturn: false })) call.write(line);
+    }
+  }
+  @Controller()
+  class Chat {
+    constructor(private readonly rooms: Rooms) {}
+
+    @GrpcStreamCall('Chat')
+    async talk(call: ServerDuplexStream<object, object>) {
+      try {
+        await this.rooms.echo(call);
+        call.end();
+      } catch {
+        call.emit('error', { code: status.ABORTED });
+      }
+    }
+  }
+  const grpc = await grpcEndpoint(`message Line { string text = 1; }
+    service Chat { rpc Talk (stream Line) returns (stream Line); }`);
+  const server = await serveGrpc({ controllers: [Chat], providers: [Rooms] }, grpc);
+  const talk = () => grpc.method('Chat', 'Talk')().end({ text: 'hello' }).toArray();
+
+  expect(await talk()).toEqual([{ text: 'hello' }]);
+  await using _rival = await server.get(LockService).acquire('room');
+  await expect(talk()).rejects.toMatchObject({ code: status.ABORTED });
 });

@@ -6,6 +6,7 @@ import { mysqlRecords, mysqlSchema, mysqlStore } from '../../../lib/stores/sql/m
 import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
 import { cleanUps, expectOutcome, type Database, type Outcome } from './sql-settings.js';
+import { cliOutput } from '../../support/cli.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const pair = await ReplicatedMysql.start();
@@ -92,6 +93,15 @@ it('refuses statement-based logging before it has created a table, and does not 
   await expect(store.open()).rejects.toMatchObject({ code: LockErrorCode.Options });
 
   expect(await rowsOf("SHOW TABLES LIKE 'distributed_lock'")).toEqual([]);
+});
+
+it('the command line advises no pool, which it cannot take', async () => {
+  await configure('autocommit = OFF');
+  for (const statement of mysqlSchema()) await admin.query(statement);
+
+  await expect(cliOutput('list', '--url', pair.url)).rejects.toThrow(
+    /autocommit off\. This tool takes no client or pool/,
+  );
 });
 
 // MySQL needs no override of this setting.

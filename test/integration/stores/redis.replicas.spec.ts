@@ -110,7 +110,7 @@ describe('a master with a replica', () => {
     const { url } = master;
     expect(await warningsOf({ url })).toEqual([
       expect.stringMatching(
-        /has 1 replica and replicates asynchronously, .* Add a second replica, which waitReplicas needs/,
+        /has 1 replica and replicates asynchronously, .* Add a second replica, .* then set waitReplicas: \{ count: 1 \}/,
       ),
     ]);
     expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);

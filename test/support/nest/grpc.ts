@@ -1,6 +1,7 @@
 import {
   credentials,
   makeGenericClientConstructor,
+  type ClientDuplexStream,
   type ClientReadableStream,
   type ClientUnaryCall,
   type ClientWritableStream,
@@ -15,11 +16,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort } from '../../../tools/servers/ports.js';
 
-/** The three kinds of call. Which one a name takes depends on its definition. */
+/** The four kinds of call. Which one a name takes depends on its definition. */
 export interface GrpcMethod {
   (metadata: Metadata, callback: requestCallback<unknown>): ClientWritableStream<object>;
   (request: object, callback: requestCallback<unknown>): ClientUnaryCall;
   (request: object): ClientReadableStream<unknown>;
+  (): ClientDuplexStream<object, unknown>;
 }
 
 export interface GrpcEndpoint {

@@ -18,7 +18,7 @@ it.each<[MongodbOptions, string]>([
 });
 
 it.each<[object, string]>([
-  [{ url: 'mongodb://app:hunter2@db' }, 'url names no database'],
+  [{ url: 'mongodb://app:hunter2@db' }, 'url names no database. Set the option database'],
   [{ url: 'mongodb://app:hunter2@db/?authSource=admin' }, 'url names no database'],
   [{ url: 'mongodb://app:hunter2@db/sh.op' }, "the database in url is 'sh.op'"],
   [{ url: 'redis://app:hunter2@db/shop' }, "url must begin with 'mongodb://' or 'mongodb+srv://'"],

@@ -121,13 +121,10 @@ export class RedisServer {
     const warnings = eviction === undefined ? [] : [eviction];
     const replicas = Number(infoField(replication, 'connected_slaves'));
     if (replicas > 0 && keeps === 'locks' && !this.settings.isFailoverAcknowledged) {
-      const fix =
-        replicas === 1
-          ? 'Add a second replica, which waitReplicas needs because a failover leaves one fewer, or set'
-          : 'Set waitReplicas: { count: 1 } to have a replica confirm each lock, or';
+      const fix = replicas === 1 ? 'Add a second replica, because a failover leaves one fewer, and then set' : 'Set';
       warnings.push(
         `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
-          `may lose a granted lock. ${fix} waitReplicas: false to accept this risk.`,
+          `may lose a granted lock. ${fix} waitReplicas: { count: 1 } to have a replica confirm each lock, or set waitReplicas: false to accept this risk.`,
       );
     }
     if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {
