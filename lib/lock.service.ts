@@ -35,8 +35,9 @@ export class LockService {
   }
 
   /**
-   * Acquires a key that the caller must release, preferably with `await using lock = await locks.acquire(key)`.
-   * {@link withLock} releases automatically.
+   * Acquires a key that the caller must release. Prefer {@link withLock}, which releases it when the work has ended.
+   * With `await using lock = await locks.acquire(key)`, write `return await`: a plain `return this.charge(id)` releases
+   * the lock before the charge has ended.
    *
    * If the lock lasts as long as the application, release it in `onModuleDestroy()`. Otherwise it delays
    * `onApplicationShutdown()` by `shutdownTimeout`.
