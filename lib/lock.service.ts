@@ -85,7 +85,8 @@ export class LockService {
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
    * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
-   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the release
+   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the
+   *   release
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;

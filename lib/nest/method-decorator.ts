@@ -55,7 +55,7 @@ export function decoratedMethod(
         : `${where}, which is an accessor. ${fix}`,
     );
   }
-  // A decorator that returns an empty descriptor, as the usual mock of @Transactional() does, leaves the method in place.
+  // An empty descriptor, which the usual mock of @Transactional() returns, leaves the method in place.
   given.value ??= onPrototype;
   if (typeof given.value !== 'function') throw new LockOptionsError(`${where}, which is not a method. ${fix}`);
   return given.value as Method;

@@ -54,7 +54,7 @@ async function startPayments() {
     }
 
     @EventPattern('paid')
-    paid() {
+    paid(_event: unknown) {
       received.push('paid');
     }
   }

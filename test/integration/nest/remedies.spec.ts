@@ -11,7 +11,7 @@ import { Controller, Injectable, type ModuleMetadata, type Type } from '@nestjs/
 import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import type { Duplex, Readable } from 'node:stream';
+import type { Readable } from 'node:stream';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
@@ -279,8 +279,8 @@ it('a bidirectional call then ends, with its replies or with the status of a bus
   @Injectable()
   class Rooms {
     @DistributedLock('room', { wait: 0 })
-    async echo(call: Duplex) {
-      for await (const line of call.iterator({ destroyOnReturn: false })) call.write(line);
+    async echo(call: ServerDuplexStream<object, object>) {
+      for await (const line of call.iterator({ destroyOnReturn: false })) call.write(line as object);
     }
   }
   @Controller()
