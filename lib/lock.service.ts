@@ -85,8 +85,8 @@ export class LockService {
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
    * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
-   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the
-   *   release
+   * @throws LockOptionsError if `body` returns an Observable or an async generator, which can run after the release.
+   *   A Subject and the result of `ClientProxy.emit()` are allowed
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;
@@ -118,7 +118,7 @@ export class LockService {
    *
    * @returns the result of `body`, or `undefined` if this instance skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
-   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the job
+   * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
@@ -150,7 +150,7 @@ export class LockService {
    * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`, and `template` to the key
    * @throws LockShutdownError if the application shuts down during the wait
    * @throws the `reason` of `options.signal` if it aborts during the wait
-   * @throws LockOptionsError if `body` returns a cold Observable or an async generator, which would run after the term
+   * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
    */
   campaign<T>(key: string, options: CampaignOptions | undefined, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;

@@ -26,8 +26,8 @@ export class IdempotencyService {
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
    * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run
-   * @throws LockOptionsError if `callback` returns a cold Observable or an async generator, which would run after the
-   *   call has been recorded
+   * @throws LockOptionsError if `callback` returns an Observable or an async generator, as for
+   *   `LockService.withLock()`. Nothing is recorded
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;

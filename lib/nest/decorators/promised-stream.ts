@@ -53,7 +53,7 @@ const HOW_TO_CONSUME = {
  */
 const isHot = (observable: object): boolean => 'next' in observable || 'connect' in observable;
 
-/** Wraps the callback of a manual call, so that it throws instead of returning a stream whose work has not begun. */
+/** Wraps the callback of a manual call, so that it throws instead of returning a stream that can outlast the call. */
 export function refusingStreams<A extends unknown[], T>(
   callback: (...args: A) => T | Promise<T>,
   callSite: string,
@@ -64,7 +64,7 @@ export function refusingStreams<A extends unknown[], T>(
     if (shape === undefined || (shape === 'observable' && isHot(result as object))) return result;
     throw optionError(
       callSite,
-      'the callback returned a stream, which would run after the call has ended. ' +
+      'the callback returned a stream, which can run after the call has ended. ' +
         `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}`,
     );
   };
