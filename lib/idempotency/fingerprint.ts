@@ -30,7 +30,7 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   const refuse = (problem: string): never => {
     throw optionError(
       callSite,
-      `the fingerprint contains ${problem}, so calls cannot be compared. Set the option fingerprint to plain data that identifies the content, such as { id, amount }. ` +
+      `the fingerprint contains ${problem}, so calls cannot be compared. Set the option fingerprint to plain data that identifies the content, such as { id, amount }, or the bytes of an upload. ` +
         'On @Idempotent(), set it to a function that returns that data, with the same parameters as the method',
     );
   };

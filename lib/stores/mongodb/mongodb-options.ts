@@ -110,7 +110,7 @@ export function readMongodbOptions(
   if (options['dbName'] !== undefined) throw optionError(callSite, 'options.dbName has no effect. Pass it as database');
   // The driver would use the database `test`.
   if (settings.database === undefined && url.database === '') {
-    throw optionError(callSite, "url names no database. Set the option database, as in { url, database: 'shop' }");
+    throw optionError(callSite, 'url names no database. Set the option database');
   }
   const database = settings.database ?? databaseName(url.database, 'the database in url', callSite);
   const address = `${url.hosts}/${database}`;
