@@ -17,7 +17,7 @@ interface Sqlite {
 
 /** Ends the advice to run `BEGIN IMMEDIATE`. A second connection would wait for the write lock synchronously. */
 export const ONE_LOCK_ADVICE =
-  'Also put one lock, with one key, around all such transactions, or a second one blocks the event loop';
+  'Also put one lock, with one key, around all such transactions and other writes, or a second writer blocks the event loop';
 
 /** Whether `db` has the interface of better-sqlite3 and `node:sqlite`. */
 export function isSqliteDatabase(db: unknown): db is Sqlite {

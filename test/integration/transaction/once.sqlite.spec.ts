@@ -60,7 +60,9 @@ describe('the advice to run BEGIN IMMEDIATE', () => {
     ['a connection that does not report its state', () => refusal({ prepare: first.prepare.bind(first), exec() {} })],
     ['a transaction of Drizzle', () => drizzle(first).transaction((tx) => [refusal(tx)])[0]],
   ])('includes a lock for %s', async (_, refuse) => {
-    await expect(refuse()).rejects.toThrow(/BEGIN IMMEDIATE.* one lock, with one key, around all such transactions/);
+    await expect(refuse()).rejects.toThrow(
+      /BEGIN IMMEDIATE.* one lock, with one key, around all such transactions and other writes/,
+    );
   });
 
   it('lets concurrent requests commit, each on a connection of its own', async () => {
