@@ -86,7 +86,7 @@ export class LockService {
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
    * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
    * @throws LockOptionsError if `body` returns an Observable or an async generator, which can run after the release.
-   *   A Subject and the result of `ClientProxy.emit()` are allowed
+   *   A Subject is allowed, and so is the result of `ClientProxy.emit()` without `pipe()`
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;

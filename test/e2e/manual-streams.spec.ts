@@ -123,6 +123,13 @@ it('run() records nothing for a refused send(), so the corrected call charges on
   expect(received).toEqual(['charge']);
 });
 
+it('the refusal has a remedy for a stream that need not end, which lastValueFrom() would wait for', async () => {
+  const locks = (await start()).get(LockService);
+  await expect(locks.withLock('k', () => new Subject().asObservable())).rejects.toThrow(
+    'If it only reports events, as for @Sse(), create it outside the callback',
+  );
+});
+
 it('onContended may return an Observable', async () => {
   const locks = (await start()).get(LockService);
   await using _held = await locks.acquire('k');

@@ -65,7 +65,8 @@ export function refusingStreams<A extends unknown[], T>(
     throw optionError(
       callSite,
       'the callback returned a stream, which can run after the call has ended. ' +
-        `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}`,
+        `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}. ` +
+        'If it only reports events, as for @Sse(), create it outside the callback',
     );
   };
 }
