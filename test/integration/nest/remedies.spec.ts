@@ -11,6 +11,7 @@ import { Controller, Injectable, type ModuleMetadata, type Type } from '@nestjs/
 import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
+import { addAbortSignal, PassThrough } from 'node:stream';
 import type { Readable } from 'node:stream';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
@@ -271,38 +272,63 @@ it('a @GrpcStreamMethod() then receives every message, also those that arrive wh
   expect(await reply).toEqual({ parts: [1, 2, 3, 4, 5] });
 });
 
-it('a bidirectional call then ends, with its replies or with the status of a busy key', async () => {
+describe('a bidirectional call', () => {
+  type Call = ServerDuplexStream<object, object>;
+
   const guide = pages().find(({ file }) => file === 'docs/guides/transports.md')!.text;
-  for (const form of ['call.iterator({ destroyOnReturn: false })', 'call.end()', "call.emit('error', error)"])
-    expect(guide).toContain(form);
 
-  @Injectable()
-  class Rooms {
-    @DistributedLock('room', { wait: 0 })
-    async echo(call: ServerDuplexStream<object, object>) {
-      for await (const line of call.iterator({ destroyOnReturn: false })) call.write(line as object);
-    }
-  }
-  @Controller()
-  class Chat {
-    constructor(private readonly rooms: Rooms) {}
+  /** Serves a method whose locked part is `read`. `talk()` opens a call. */
+  async function serveChat(read: (call: Call, signal: AbortSignal) => Promise<void>, maxHold?: string) {
+    @Injectable()
+    class Rooms {
+      constructor(private readonly locks: LockService) {}
 
-    @GrpcStreamCall('Chat')
-    async talk(call: ServerDuplexStream<object, object>) {
-      try {
-        await this.rooms.echo(call);
-        call.end();
-      } catch {
-        call.emit('error', { code: status.ABORTED });
+      @DistributedLock('room', { wait: 0, maxHold })
+      async join(call: Call) {
+        await read(call, this.locks.current()!.signal);
       }
     }
-  }
-  const grpc = await grpcEndpoint(`message Line { string text = 1; }
-    service Chat { rpc Talk (stream Line) returns (stream Line); }`);
-  const server = await serveGrpc({ controllers: [Chat], providers: [Rooms] }, grpc);
-  const talk = () => grpc.method('Chat', 'Talk')().end({ text: 'hello' }).toArray();
+    @Controller()
+    class Chat {
+      constructor(private readonly rooms: Rooms) {}
 
-  expect(await talk()).toEqual([{ text: 'hello' }]);
-  await using _rival = await server.get(LockService).acquire('room');
-  await expect(talk()).rejects.toMatchObject({ code: status.ABORTED });
+      @GrpcStreamCall('Chat')
+      async talk(call: Call) {
+        try {
+          await this.rooms.join(call);
+          call.end();
+        } catch {
+          call.emit('error', { code: status.ABORTED });
+        }
+      }
+    }
+    const grpc = await grpcEndpoint(`message Line { string text = 1; }
+      service Chat { rpc Talk (stream Line) returns (stream Line); }`);
+    const server = await serveGrpc({ controllers: [Chat], providers: [Rooms] }, grpc);
+    return { locks: server.get(LockService), talk: () => grpc.method('Chat', 'Talk')() };
+  }
+
+  it('then ends, with its replies or with the status of a busy key', async () => {
+    for (const form of ['call.iterator({ destroyOnReturn: false })', 'call.end()', "call.emit('error', error)"])
+      expect(guide).toContain(form);
+
+    const { locks, talk } = await serveChat(async (call) => {
+      for await (const line of call.iterator({ destroyOnReturn: false })) call.write(line as object);
+    });
+    const greet = () => talk().end({ text: 'hello' }).toArray();
+    expect(await greet()).toEqual([{ text: 'hello' }]);
+    await using _rival = await locks.acquire('room');
+    await expect(greet()).rejects.toMatchObject({ code: status.ABORTED });
+  });
+
+  it('then ends with its lock, even if the client is idle and replies are buffered', async () => {
+    expect(guide).toContain('call.pipe(new PassThrough({ objectMode: true }))');
+
+    const { talk } = await serveChat(async (call, signal) => {
+      signal.addEventListener('abort', () => ['good', 'bye'].forEach((text) => call.write({ text })));
+      const lines = addAbortSignal(signal, call.pipe(new PassThrough({ objectMode: true })));
+      for await (const line of lines) call.write(line as object);
+    }, '200ms');
+    await expect(talk().toArray()).rejects.toMatchObject({ code: status.ABORTED });
+  });
 });
