@@ -11,8 +11,7 @@ import { Controller, Injectable, type ModuleMetadata, type Type } from '@nestjs/
 import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { addAbortSignal, PassThrough } from 'node:stream';
-import type { Readable } from 'node:stream';
+import { addAbortSignal, PassThrough, type Readable } from 'node:stream';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
