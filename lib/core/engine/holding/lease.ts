@@ -48,8 +48,13 @@ export class Lease implements Due {
   dueAt = Infinity;
   slot = 0;
   readonly grantedAt: number;
-  /** The time at which the `minHold` of its latest holder ends. */
+  /** The time at which the `minHold` of its latest holder ends. The key stays locked until then. */
   minHoldEnd = -Infinity;
+  /**
+   * The common fencing token of a call with several keys. It may come from another key, so a hand-off would give the
+   * next holder a smaller one.
+   */
+  sharedToken: bigint | undefined;
 
   #ended = false;
   #loss: { readonly reason: string; readonly cause: unknown } | undefined;
