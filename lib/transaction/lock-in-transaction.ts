@@ -40,8 +40,9 @@ export function lockInTransaction(
  * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
  * within one transaction.
  *
- * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ` (MySQL's
- * default), any earlier read fixes a snapshot without those writes. On PostgreSQL, so does this call, before it waits.
+ * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ`, a
+ * snapshot can hide those writes. The call then fails: always on PostgreSQL, and on MySQL and MariaDB if the key has
+ * had another holder since the transaction's first read or lock.
  *
  * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
  * contention also fails the calls that are queued behind it.
@@ -53,8 +54,8 @@ export function lockInTransaction(
  * @param key the key to lock, compared byte by byte
  * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
  *   usable
- * @throws LockTransactionError when the transaction is a deadlock victim or cannot continue; `error.transaction` gives
- *   its state
+ * @throws LockTransactionError when the transaction is a deadlock victim, has an old snapshot or cannot continue;
+ *   `error.transaction` gives its state
  * @throws LockUnavailableError when the server failed or did not reply, or PostgreSQL's lock table is full; roll back
  * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing or
  *   unusable

@@ -11,6 +11,7 @@ import {
   deadlock,
   LockTransactionError,
   notInTransaction,
+  oldSnapshot,
   SHORTEN_WAIT,
   type TransactionState,
 } from './transaction-errors.js';
@@ -43,23 +44,29 @@ const MAX_WAIT_SECONDS = 100_000_000;
  *
  * The application can roll back at any point of a call, as when another branch of a `Promise.all()` fails. The next
  * statement then runs outside a transaction, and those after it in the transaction of the connection's next user. If
- * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So both
- * savepoints are set together at the start, and one is released directly before the row is locked.
+ * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So all
+ * savepoints are set together at the start, and one is released directly before each statement that locks the row.
  */
 export const mysqlDialect: LockingDialect = {
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
-    const [outer, inner] = [`SAVEPOINT ${SAVEPOINT_PREFIX}${name}`, `SAVEPOINT ${SAVEPOINT_PREFIX}${name}_inner`];
+    const { fencing, ignoreSnapshot } = lock.settings;
+    const outer = `SAVEPOINT ${SAVEPOINT_PREFIX}${name}`;
+    const [middle, inner] = [`${outer}_middle`, `${outer}_inner`];
     let session: MysqlSession | undefined;
     try {
-      await together([lock.execute(outer), lock.execute(inner)]);
+      await together((ignoreSnapshot ? [outer, inner] : [outer, middle, inner]).map((each) => lock.execute(each)));
       session = await readSession(lock);
       await checkTables(lock, session);
       await lock.execute(`RELEASE ${inner}`);
       await runBounded(lock, session, lockRowStatement(lock));
-      const token = lock.settings.fencing ? await nextToken(lock) : undefined;
+      if (!ignoreSnapshot) {
+        const [version] = await together([visibleVersion(lock), lock.execute(`RELEASE ${middle}`)]);
+        await replaceVersion(lock, version);
+      }
+      const token = fencing ? await nextToken(lock) : undefined;
       await lock.execute(`RELEASE ${outer}`);
       return token;
     } catch (error) {
@@ -79,6 +86,31 @@ export const mysqlDialect: LockingDialect = {
     return [id, ...counts.flatMap((row) => Object.values(row))].map((part) => readText(part, 'id')).join(':');
   },
 };
+
+/**
+ * Returns the version of the key's row that the transaction's reads see, in hexadecimal. Every holder changes the row,
+ * so a snapshot that lacks the latest version also lacks the other writes of that holder.
+ *
+ * Without an earlier read, this one starts the snapshot. That cannot be avoided: the server reports neither whether a
+ * transaction has one, nor its isolation level.
+ */
+async function visibleVersion(lock: TransactionLock): Promise<string> {
+  const { settings, hash } = lock;
+  const [row] = await lock.all(
+    `SELECT CAST(used_at AS CHAR) AS version FROM \`${settings.tables.lock}\` WHERE key_hash = X'${hash}'`,
+  );
+  return Buffer.from(row === undefined ? 'none' : readText(row['version'], 'version')).toString('hex');
+}
+
+/** @throws LockTransactionError unless `version` is the latest, which an `UPDATE` always sees */
+async function replaceVersion(lock: TransactionLock, version: string): Promise<void> {
+  const { settings, hash, key } = lock;
+  const changed = await lock.execute(
+    `UPDATE \`${settings.tables.lock}\` SET used_at = CURRENT_TIMESTAMP(6) ` +
+      `WHERE key_hash = X'${hash}' AND CAST(used_at AS BINARY) = X'${version}'`,
+  );
+  if (readNumber(changed, 'affected rows') === 0) throw oldSnapshot(key);
+}
 
 /** Awaits statements that were sent without a gap, and rejects with the first error once all have settled. */
 async function together<T extends readonly unknown[] | []>(replies: T): Promise<{ [K in keyof T]: Awaited<T[K]> }> {
@@ -153,7 +185,7 @@ function explain(
       return new LockTransactionError(
         `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
           (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +
-          ', with the lock before the first read.',
+          ', with READ COMMITTED.',
         'conflict',
         state,
         { key, cause: error },
@@ -222,13 +254,13 @@ async function showCreateTable(lock: TransactionLock, session: MysqlSession, nam
  *
  * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
  * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
- * exclusive one.
+ * exclusive one. A transaction sees its own change, so the row stays as it is until the snapshot has been checked.
  */
 function lockRowStatement({ settings, hash, text }: TransactionLock): string {
   return (
     `INSERT INTO \`${settings.tables.lock}\` (key_hash, lock_key) ` +
     `VALUES (X'${hash}', CONVERT(X'${text}' USING utf8mb4)) ` +
-    'ON DUPLICATE KEY UPDATE used_at = CURRENT_TIMESTAMP(6)'
+    `ON DUPLICATE KEY UPDATE used_at = ${settings.ignoreSnapshot ? 'CURRENT_TIMESTAMP(6)' : 'used_at'}`
   );
 }
 

@@ -185,7 +185,8 @@ export async function onceInTransaction<T>(
   const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
   const session = transactionOf(tx, CALL_SITE);
   const { dialect } = session;
-  const lockSettings = readTransactionOptions(lock, session, CALL_SITE);
+  // The record is read with a lock, which sees past any snapshot.
+  const lockSettings = readTransactionOptions({ ...lock, ignoreSnapshot: true }, session, CALL_SITE);
   const tables = lockTables(table, 'table', CALL_SITE);
   const settings = { ...lockSettings, set: { ...lockSettings.set, feature: 'once', tables } } as const;
   // SQLite quotes names as PostgreSQL does.

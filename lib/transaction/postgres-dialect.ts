@@ -8,7 +8,7 @@ import type { Row } from '../sql/tables/declaration.js';
 import { findObject } from '../sql/tables/ensure-tables.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
-import { deadlock, LockTransactionError, notInTransaction } from './transaction-errors.js';
+import { deadlock, LockTransactionError, notInTransaction, repeatableRead } from './transaction-errors.js';
 import type { LockingDialect, TransactionLock } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
@@ -94,8 +94,9 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
     low: digest.readInt32BE(4),
     wait: wait > MAX_TIMEOUT_MS ? null : wait,
   };
-  const { demoted } = await lock.one(
-    `SELECT set_config('${setting}', '${JSON.stringify(request)}', true) AS request, ${IS_READ_ONLY}::text AS demoted`,
+  const { demoted, level } = await lock.one(
+    `SELECT set_config('${setting}', '${JSON.stringify(request)}', true) AS request, ${IS_READ_ONLY}::text AS demoted,
+     current_setting('transaction_isolation') AS level`,
   );
   // A standby or a demoted primary grants locks too, but they exclude nobody on the primary.
   if (readBoolean(demoted, 'demoted')) {
@@ -103,6 +104,8 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
       key,
     });
   }
+  if (!settings.ignoreSnapshot && readText(level, 'level') === 'repeatable read')
+    throw repeatableRead(settings.callSite);
   await lock.execute(block(settings, setting), wait).catch((error: unknown) => {
     throw explainLanguage(error, lock) ?? error;
   });

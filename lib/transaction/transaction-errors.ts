@@ -1,3 +1,4 @@
+import { Logger } from '@nestjs/common';
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { serverError, sqliteSays } from '../sql/library-errors.js';
@@ -7,12 +8,14 @@ import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql/tables/sqlite-ddl.js';
 import { tableError, type TableUser } from '../sql/tables/table-errors.js';
+import { printable } from '../utils/printable.js';
+import { throttledLog } from '../utils/throttled-log.js';
 
 /**
  * The reason why the lock was not acquired.
  *
  * - `deadlock`: the server chose this transaction as a deadlock victim (40P01, 1213).
- * - `conflict`: a serialization failure, because the row changed after this transaction's snapshot (40001, 1020).
+ * - `conflict`: the key has had another holder since this transaction's snapshot (also 40001, 1020).
  * - `timeout`: the wait expired, and the whole transaction has been rolled back: by the server
  *   (`innodb_rollback_on_timeout`), or by the application during the wait, as at Prisma's timeout.
  * - `aborted`: an earlier statement of the transaction had already failed (25P02).
@@ -55,6 +58,28 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
     'deadlock',
     state,
     { key, cause },
+  );
+}
+
+const logOldSnapshot = throttledLog((line) => new Logger('lockInTransaction').warn(printable(line)));
+
+/** Creates the error for a snapshot of MySQL that lacks a holder's commit. Logs it, because Nest logs no status 503. */
+export function oldSnapshot(key: string): LockTransactionError {
+  const detail =
+    `"${key}" has had another holder since this transaction's first read or lock, and REPEATABLE READ hides that holder's ` +
+    'commit. Roll back, and begin the transaction with READ COMMITTED. If it takes all of its locks before its first read, ' +
+    'or reads only with FOR UPDATE, you can set ignoreSnapshot: true on each of them instead.';
+  logOldSnapshot('old snapshot', () => detail);
+  return new LockTransactionError(detail, 'conflict', 'usable', { key, cause: undefined });
+}
+
+/** Creates the error for `REPEATABLE READ` on PostgreSQL, where the call itself takes the snapshot before it waits. */
+export function repeatableRead(callSite: string): LockOptionsError {
+  return optionError(
+    callSite,
+    "tx has REPEATABLE READ, so its snapshot is older than the lock, and hides the commit of the lock's previous holder. " +
+      'Begin the transaction with READ COMMITTED or SERIALIZABLE. If it also updates each row that it reads under the lock, ' +
+      'you can set ignoreSnapshot: true instead',
   );
 }
 

@@ -10,7 +10,7 @@ import type { TransactionLockSettings } from './transaction-options.js';
 /**
  * The server-specific parts of a transaction lock. A dialect never rolls back, not even to a savepoint: the application
  * may have sent statements of its own in between. Where the server allows it, no statement starts the transaction's
- * snapshot either, not even after the lock is granted: the application may take another lock before it reads.
+ * snapshot before the lock is granted, and with `ignoreSnapshot`, none at all: the application may take another lock.
  */
 export interface LockingDialect {
   /** The error codes for which a retry cannot help. */
@@ -119,9 +119,14 @@ export class TransactionLock {
     return new LockContendedError({ key: this.key, waited: this.waited });
   }
 
-  /** Runs a statement that returns no rows. @param wait the time in ms for which it may wait for a lock */
-  async execute(text: string, wait = 0): Promise<void> {
-    await this.#bounded(this.session.execute(text), wait);
+  /**
+   * Runs a statement that returns no rows.
+   *
+   * @param wait the time in ms for which it may wait for a lock
+   * @returns for an `UPDATE` on MySQL, the number of affected rows
+   */
+  async execute(text: string, wait = 0): Promise<unknown> {
+    return await this.#bounded(this.session.execute(text), wait);
   }
 
   /** Runs a query, and returns its rows. */

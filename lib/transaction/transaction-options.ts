@@ -36,6 +36,14 @@ export interface TransactionLockOptions {
    * @default false
    */
   readonly fencing?: boolean;
+  /**
+   * Whether to skip the check of the snapshot under `REPEATABLE READ`. On MySQL and MariaDB, that is safe if the
+   * transaction takes all of its locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is
+   * safe if the transaction also updates each row that it reads under the lock.
+   *
+   * @default false
+   */
+  readonly ignoreSnapshot?: boolean;
   /** The lock table for `mode: 'row'`. Fencing tokens come from `<table>_fence`. @default 'distributed_lock_tx' */
   readonly table?: string;
   /**
@@ -56,6 +64,7 @@ const RULES = {
   wait: rules.withDefault(5_000, rules.duration({ min: 0, infinite: true })),
   mode: rules.optional(rules.oneOf('advisory', 'row')),
   fencing: rules.withDefault(false, rules.bool),
+  ignoreSnapshot: rules.withDefault(false, rules.bool),
   table: rules.withDefault(DEFAULT_TABLES.transaction, lockTables),
   schema: schemaName,
   commandTimeout: rules.durationOr(5_000, 1),

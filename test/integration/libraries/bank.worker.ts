@@ -29,7 +29,8 @@ function transfer({ id, from, to, amount, begins }: Transfer): Promise<unknown> 
       Number((await sql(`SELECT balance FROM ${table} WHERE id = '${account}'`))[0]!['balance']);
     const move = async (): Promise<void> => {
       for (const account of [from, to].sort()) {
-        await lockInTransaction(tx, account, { wait: '20s', fencing: begins === 'fenced lock' });
+        // Both locks precede the first read, so MySQL's default level needs no check, which would start the snapshot.
+        await lockInTransaction(tx, account, { wait: '20s', fencing: begins === 'fenced lock', ignoreSnapshot: true });
       }
       const [debited, credited] = [(await balanceOf(from)) - amount, (await balanceOf(to)) + amount];
       // Gives the other transactions time to reach their locks.

@@ -279,7 +279,8 @@ export function newPools(
   table: (own: string) => string,
 ): void {
   const CALLS: Record<string, (tx: SqlClient, id: string) => Promise<unknown>> = {
-    'lockInTransaction()': (tx, id) => lockInTransaction(tx, id, { mode: 'row', fencing: true }),
+    'lockInTransaction() with ignoreSnapshot': (tx, id) =>
+      lockInTransaction(tx, id, { mode: 'row', fencing: true, ignoreSnapshot: true }),
     'onceInTransaction()': (tx, id) => onceInTransaction(tx, id, () => undefined),
     'fencedRow()': (tx, id) => fencedRow(tx, 1n, { table: 'account', where: { id } }).read(['balance']),
   };

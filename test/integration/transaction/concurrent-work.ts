@@ -141,6 +141,9 @@ export function abandonedWork(connect: () => Promise<Connection>): void {
   });
 }
 
+/** mysql2 returns the count in place of the rows. No call reads it on PostgreSQL. */
+const affectedRows = (result: object): number => Number(Reflect.get(result, 'affectedRows') ?? 0);
+
 /** Defines the test of a call between whose statements the application ends the transaction, or a part of it. */
 export function interruptedWork(dialect: SqlAdapter['dialect'], { connect, modes }: Omit<Database, 'runs'>): void {
   const interruptions = [['COMMIT'], ['ROLLBACK', 'BEGIN'], ['ROLLBACK TO SAVEPOINT mine']];
@@ -157,7 +160,7 @@ export function interruptedWork(dialect: SqlAdapter['dialect'], { connect, modes
         queue = rows.catch(() => undefined);
         return rows;
       }
-      const tx: SqlAdapter = { dialect, query, execute: (text) => query(text).then(() => 0) };
+      const tx: SqlAdapter = { dialect, query, execute: (text) => query(text).then(affectedRows) };
 
       // The last round has no interruption.
       for (let position = 0, isLast = false; !isLast; position += 1) {

@@ -67,7 +67,7 @@ function adapterOf(query: (text: string) => Promise<unknown>): SqlAdapter {
   return {
     dialect: 'mysql',
     query: async (text) => ((await query(text)) as [unknown[]])[0],
-    execute: (text) => query(text).then(() => 0),
+    execute: async (text) => ((await query(text)) as [{ affectedRows: number }])[0].affectedRows,
   };
 }
 
@@ -167,8 +167,8 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
   it('keeps the lock on an existing row, but not on an inserted one, after a rollback to an earlier savepoint', async () => {
     const key = randomUUID();
     const [tx, other] = [await connect(), await begin()];
-    // Under REPEATABLE READ, MySQL keeps a gap lock for a rolled-back insert, and other new keys would wait.
-    if (onMysql) await tx.query('SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED');
+    // Under REPEATABLE READ, the other holder would be a conflict, and MySQL keeps a gap lock for a rolled-back insert.
+    await tx.query('SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED');
     await tx.query('START TRANSACTION');
     // With nothing done before the savepoint, InnoDB would roll back the whole transaction, locks included.
     await lockInTransaction(tx, `${key}:first`);
@@ -493,7 +493,36 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await other.query('COMMIT');
   });
 
-  it('opens no snapshot, so reads after the lock see the commit of the last holder', async () => {
+  it.each(['an old row', 'no row'])('refuses a snapshot with %s, each time, unless it is accepted', async (kind) => {
+    const key = randomUUID();
+    const hold = async (options = {}) => {
+      const holder = await begin();
+      await lockInTransaction(holder, key, options);
+      await holder.query('COMMIT');
+    };
+    if (kind === 'an old row') await hold();
+    const tx = await begin();
+    await tx.query('SELECT COUNT(*) FROM counter');
+    await hold({ ignoreSnapshot: kind === 'an old row' });
+    const conflict = { reason: 'conflict', detail: expect.stringContaining('READ COMMITTED') };
+    await expect(lockInTransaction(tx, key)).rejects.toMatchObject({ ...conflict, transaction: 'usable' });
+    await expect(lockInTransaction(tx, key)).rejects.toMatchObject(conflict);
+    await expect(lockInTransaction(tx, key, { ignoreSnapshot: true })).resolves.toMatchObject({ key });
+    await tx.query('ROLLBACK');
+  });
+
+  it('accepts an earlier read if the key has had no holder since, and the same key again', async () => {
+    const key = randomUUID();
+    const [holder, tx] = [await begin(), await begin()];
+    await lockInTransaction(holder, key);
+    await holder.query('COMMIT');
+    await tx.query('SELECT COUNT(*) FROM counter');
+    for (const each of [key, key, randomUUID()])
+      await expect(lockInTransaction(tx, each)).resolves.toMatchObject({ key: each });
+    await tx.query('COMMIT');
+  });
+
+  it('opens no snapshot before its wait, so reads after the lock see the commit of the last holder', async () => {
     const [key, id] = [randomUUID(), randomUUID()];
     const [holder, tx] = [await begin(), await begin()];
     await lockInTransaction(holder, key);

@@ -483,11 +483,22 @@ describe('the row', () => {
     const other = await begin();
     await lockInTransaction(other, key, { mode: 'row' });
     await other.query('COMMIT');
-    await expect(lockInTransaction(tx, key, { mode: 'row' })).rejects.toMatchObject({
+    await expect(lockInTransaction(tx, key, { mode: 'row', ignoreSnapshot: true })).rejects.toMatchObject({
       reason: 'conflict',
       transaction: 'usable',
     });
     await tx.query('SELECT 1');
     await tx.query('ROLLBACK');
+  });
+
+  it.each(modes)('is not locked in mode %s under REPEATABLE READ, whose snapshot precedes the wait', async (mode) => {
+    const key = randomUUID();
+    const tx = await begin(undefined, 'BEGIN ISOLATION LEVEL REPEATABLE READ');
+    await expect(lockInTransaction(tx, key, { mode })).rejects.toThrow(
+      /REPEATABLE READ.*READ COMMITTED or SERIALIZABLE/,
+    );
+    const other = await begin(undefined, 'BEGIN ISOLATION LEVEL SERIALIZABLE');
+    await expect(lockInTransaction(other, key, { mode, wait: 0 })).resolves.toMatchObject({ key });
+    await Promise.all([tx.query('ROLLBACK'), other.query('ROLLBACK')]);
   });
 });

@@ -90,7 +90,9 @@ describe('the arguments of lockInTransaction', () => {
     [0, LockErrorCode.Contended],
     [60_000, LockErrorCode.Unavailable],
   ])("reports PostgreSQL's cancellation of a wait of %d ms as %s", async (wait, code) => {
-    const query = async () => [{ demoted: 'false', code: '57014', message: 'canceling statement due to user request' }];
+    const query = async () => [
+      { demoted: 'false', level: 'read committed', code: '57014', message: 'canceling statement due to user request' },
+    ];
     await expect(lock({ ...tx, query }, 'k', { wait })).rejects.toMatchObject({ code });
   });
 
