@@ -110,6 +110,10 @@ function handlerLocksOf(handler: object): readonly LockMetadata[] {
   return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
 }
 
+export function hasHandlerLocks(handler: object): boolean {
+  return handlerLocksOf(handler).length > 0;
+}
+
 /** Whether a handler's scope keeps this lock for `super`, as opposed to the handler itself. */
 export function isLockOfSuper(handler: object, lockId: symbol): boolean {
   const isThatLock = ({ id }: LockMetadata): boolean => id === lockId;

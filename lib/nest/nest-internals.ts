@@ -59,17 +59,17 @@ export function setInterceptors(target: object, interceptors: readonly unknown[]
 }
 
 /**
- * Adds a global interceptor that precedes those of the application, and is absent if there are none: any interceptor
- * changes how Nest calls a message handler. Must be called while Nest creates the providers.
+ * Changes the global interceptors that Nest gives each handler. The application adds them after its providers have been
+ * created, and can only append.
+ *
+ * @param replace receives those that are singletons. Nest appends the request-scoped ones to its result
  */
-export function precedeGlobalInterceptors(config: ApplicationConfig, intercept: NestInterceptor['intercept']): void {
-  config.addGlobalInterceptor({
-    // The others are added later. When Nest registers a handler, it ignores an interceptor without this method.
-    get intercept() {
-      const count = config.getGlobalInterceptors().length + config.getGlobalRequestInterceptors().length;
-      return count > 1 ? intercept : undefined;
-    },
-  } as NestInterceptor);
+export function replaceGlobalInterceptors(
+  config: ApplicationConfig,
+  replace: (interceptors: NestInterceptor[]) => NestInterceptor[],
+): void {
+  const added = config.getGlobalInterceptors.bind(config);
+  config.getGlobalInterceptors = () => replace(added());
 }
 
 /** Returns the class that was passed to `apply()`. With `exclude()`, Nest registers a subclass of the same name. */

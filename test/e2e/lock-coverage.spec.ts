@@ -39,7 +39,7 @@ import {
   timer,
   Observable,
 } from 'rxjs';
-import { DistributedLock, LockInterceptor, LockService, type LockOptions } from '../../lib/index.js';
+import { DistributedLock, LockService, type LockOptions } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
@@ -159,12 +159,7 @@ describe('a handler among interceptors', () => {
           intercept: (context, next) => intercept(next, () => account.commit(context.getArgByIndex(0))),
         }));
         const [first, second] = [Math.min(...cuts), Math.max(...cuts)];
-        // The documented set-up for global interceptors.
-        const needsInterceptor = (index: number) =>
-          index === outside.length || (transaction === 'callback' && index > outside.length);
-        const globals = all
-          .slice(0, first)
-          .flatMap((each, index) => (needsInterceptor(index) ? [new LockInterceptor(), each] : [each]));
+        const globals = all.slice(0, first);
         const lock = DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' });
         const interceptors = UseInterceptors(...all.slice(second));
         const decorators = override ? [lock] : [lock, interceptors];
@@ -452,7 +447,7 @@ describe('a handler that overrides a locked one', () => {
           return super.deposit();
         }
       }
-      const globals = position === 'application' ? [new LockInterceptor(), transaction] : [];
+      const globals = position === 'application' ? [transaction] : [];
       const deposit = await start(
         Accounts,
         globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),

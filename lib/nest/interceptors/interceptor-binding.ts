@@ -1,12 +1,14 @@
 // Decides which handlers have `LockInterceptor`, and where it stands among their other interceptors.
 import 'reflect-metadata';
-import { UseInterceptors, type CallHandler, type ExecutionContext } from '@nestjs/common';
+import { UseInterceptors, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import type { ApplicationConfig } from '@nestjs/core';
-import type { Observable } from 'rxjs';
+import { defer, mergeAll, type Observable } from 'rxjs';
+import { hasMethod } from '../../core/options/index.js';
 import {
   adoptOverriddenLocks,
   declaringPrototype,
   generatedHandlers,
+  hasHandlerLocks,
   hasRecordLease,
   lockIdsOf,
   locksOf,
@@ -15,7 +17,7 @@ import {
 import {
   interceptorsOf,
   isGrpcHandler,
-  precedeGlobalInterceptors,
+  replaceGlobalInterceptors,
   setInterceptors,
   transportsOf,
 } from '../nest-internals.js';
@@ -73,14 +75,13 @@ export function unmetRequirement(prototype: object, name: string, method: object
  * Removes it from the handlers of gateways and microservices that do not need it.
  *
  * @param abortOnDisconnect the module's default for that option
- * @param isBoundGlobally whether `LockInterceptor` is among the global interceptors of the application
  */
 export function positionInterceptors(
   type: { readonly name: string; readonly prototype: object | null },
   name: string,
   method: object,
   abortOnDisconnect: boolean,
-  isBoundGlobally: boolean,
+  hasGlobalInterceptors: boolean,
 ): void {
   const prototype = declaringPrototype(type.prototype, name);
   if (prototype === null) return;
@@ -88,7 +89,7 @@ export function positionInterceptors(
   const hasOtherInterceptors = [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each));
   // The lock of `super` is kept only if an interceptor may still commit, because the override cannot lock that key
   // again while it is held.
-  if (hasOtherInterceptors || isBoundGlobally) adoptOverriddenLocks(prototype, name, method);
+  if (hasOtherInterceptors || hasGlobalInterceptors) adoptOverriddenLocks(prototype, name, method);
   if (lockIdsOf(method).length === 0) return;
   const locks = locksOf(method);
   const [transport, ...otherTransports] = transportsOf(method);
@@ -110,18 +111,37 @@ export function positionInterceptors(
   }
 }
 
+/** Puts the interceptor before each global interceptor too, for the handlers that need it there. */
+export function bindBeforeGlobalInterceptors(config: ApplicationConfig): void {
+  replaceGlobalInterceptors(config, (interceptors) => {
+    const beforeRequestScoped = config.getGlobalRequestInterceptors().length > 0 ? [PASS_THROUGH] : [];
+    return [...interceptors, ...beforeRequestScoped].map(preceded);
+  });
+}
+
+const PASS_THROUGH: NestInterceptor = { intercept: (_context, next) => next.handle() };
+
+/** Combines the two interceptors into one, so that Nest has no further step for the other handlers. */
+function preceded(interceptor: NestInterceptor): NestInterceptor {
+  if (isBoundByApplication(interceptor) || !hasMethod(interceptor, 'intercept')) return interceptor;
+  const ours = new MethodInterceptor();
+  const intercept: NestInterceptor['intercept'] = (context, next) => {
+    if (!coversGlobalInterceptors(context)) return interceptor.intercept(context, next);
+    const handle = () => defer(async () => interceptor.intercept(context, next)).pipe(mergeAll());
+    return ours.intercept(context, { handle });
+  };
+  return new Proxy(interceptor, {
+    get: (target, name) => (name === 'intercept' ? intercept : (Reflect.get(target, name) as unknown)),
+  });
+}
+
 /**
- * Puts the interceptor before the global interceptors, for the idempotent handlers of other transports than HTTP. They
- * have no response that would show the failure of a global interceptor, such as that of its commit.
+ * A lock must cover the commit of a global interceptor. A record must learn if that fails, which only a route can see
+ * in its response.
  */
-export function bindBeforeGlobalInterceptors(config: ApplicationConfig, methods: readonly object[]): void {
-  const isNeeded = (method: object): boolean =>
-    hasRecordLease(method) && transportsOf(method).some((transport) => transport !== 'http');
-  if (!methods.some(isNeeded)) return;
-  const interceptor = new MethodInterceptor();
-  precedeGlobalInterceptors(config, (context, next) =>
-    isNeeded(context.getHandler()) ? interceptor.intercept(context, next) : next.handle(),
-  );
+function coversGlobalInterceptors(context: ExecutionContext): boolean {
+  const handler = context.getHandler();
+  return hasHandlerLocks(handler) || (context.getType() !== 'http' && hasRecordLease(handler));
 }
 
 function interleaved(target: object, Ours: typeof MethodInterceptor): unknown[] {
