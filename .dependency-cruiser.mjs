@@ -76,7 +76,7 @@ export default {
     layer('foundation-knows-no-engine', lib(...FOUNDATION), FOUNDATION),
     layer('engine-knows-only-the-foundation', lib('core/engine'), [...FOUNDATION, 'core/engine']),
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
-    layer('nest-knows-only-core', lib('nest'), ['utils', 'core', 'nest']),
+    layer('nest-knows-only-core-and-sql', lib('nest'), ['utils', 'core', 'sql', 'nest']),
     layer('sql-knows-only-the-foundation', lib('sql'), [...FOUNDATION, 'sql']),
     layer('stores-know-no-engine-and-no-other-family', '^lib/stores/([^/]+)/', [
       ...FOUNDATION,
@@ -113,8 +113,8 @@ export default {
           'testing',
           'integrations/opentelemetry',
         ),
-        // Expected errors are HttpExceptions, and onceInTransaction() has no module that could log for it.
-        pathNot: [lib('core/errors'), '^lib/transaction/once-in-transaction'],
+        // Expected errors are HttpExceptions, and the transaction features have no module that could log for them.
+        pathNot: [lib('core/errors'), '^lib/transaction/(once-in-transaction|transaction-errors)'],
       },
       to: { path: packages('@nestjs') },
     },

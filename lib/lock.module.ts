@@ -18,6 +18,7 @@ import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from './nest/module-providers.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
+import { LockTransactionsModule } from './nest/transactions/transactions.module.js';
 
 const logger = new Logger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -40,6 +41,7 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
           LockLifecycleModule,
           LockInterceptorBindingModule,
           LockJobsModule,
+          LockTransactionsModule,
         ],
         providers: [
           ...(module.providers ?? []),

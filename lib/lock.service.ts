@@ -1,7 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import type { StoreGuarantees } from './core/contract/index.js';
 import type { Lock, LockBody } from './core/engine/holding/lock.js';
-import type { LockCall } from './core/engine/lock-request.js';
 import type { LockEventListener, LockEventName } from './core/engine/reporting/lock-events.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
@@ -17,6 +16,7 @@ import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
+import { checkLock } from './nest/transactions/unsafe-calls.js';
 import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
@@ -37,7 +37,7 @@ export class LockService {
   /**
    * Acquires a key that the caller must release. Prefer {@link withLock}, which releases it when the work has ended.
    * With `await using lock = await locks.acquire(key)`, write `return await`: a plain `return this.charge(id)` releases
-   * the lock before the charge has ended.
+   * the lock before the charge has ended. A key that is acquired in a transaction stays locked until that has ended.
    *
    * If the lock lasts as long as the application, release it in `onModuleDestroy()`. Otherwise it delays
    * `onApplicationShutdown()` by `shutdownTimeout`.
@@ -48,14 +48,13 @@ export class LockService {
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   async acquire(key: string, options?: AcquireOptions): Promise<Lock> {
-    return this.runtime.engine.acquireHandle(readManualCall(this.runtime, key, options, 'acquire()'));
+    return acquire(this.runtime, key, options, 'acquire()');
   }
 
   /** Like {@link acquire}, but returns `null` if the key is held, even by the caller. `wait` defaults to 0. */
   async tryAcquire(key: string, options?: AcquireOptions): Promise<Lock | null> {
-    const call = readManualCall(this.runtime, key, { ...options, wait: options?.wait ?? 0 }, 'tryAcquire()');
     try {
-      return await this.runtime.engine.acquireHandle({ ...call, handlesContention: true });
+      return await acquire(this.runtime, key, { ...options, wait: options?.wait ?? 0 }, 'tryAcquire()');
     } catch (error) {
       if (error instanceof LockContendedError) return null;
       throw error;
@@ -79,7 +78,8 @@ export class LockService {
 
   /**
    * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not
-   * change the body's result or error, unless `onLost` is `'throw'`.
+   * change the body's result or error, unless `onLost` is `'throw'`. In a transaction, an exclusive lock lasts until
+   * the commit or rollback.
    *
    * @throws LockContendedError if another owner holds a key for longer than `wait` (see `onContended`)
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
@@ -87,6 +87,7 @@ export class LockService {
    * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
    * @throws LockOptionsError if `body` returns an Observable or an async generator, which can run after the release.
    *   A Subject is allowed, and so is the result of `ClientProxy.emit()` without `pipe()`
+   * @throws LockOptionsError in a transaction with `REPEATABLE READ`, whose snapshot can be older than the lock
    * @throws LockKeyError, LockOptionsError for invalid input
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;
@@ -108,7 +109,9 @@ export class LockService {
   ): Promise<T> {
     return attempt(() => {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
-      return this.runtime.withLock(keys, given, refusingStreams(run, 'withLock()'));
+      const callSite = 'withLock()';
+      const lock = () => this.runtime.withLock(keys, given, refusingStreams(run, callSite));
+      return checkLock(this.runtime, { keys, options: given, callSite })?.then(lock) ?? lock();
     });
   }
 
@@ -217,13 +220,15 @@ export class LockService {
   }
 }
 
-function readManualCall(
+function acquire(
   runtime: LockRuntime,
   key: string,
   options: AcquireOptions | undefined,
-  callSite: string,
-): LockCall {
+  callSite: 'acquire()' | 'tryAcquire()',
+): Promise<Lock> {
   const checked = checkKey(key, callSite, SEVERAL_KEYS);
   const resolved = runtime.resolve(options, callSite, ACQUIRE_OPTION_NAMES);
-  return runtime.manualCall(checked, resolved, callSite);
+  const call = { ...runtime.manualCall(checked, resolved, callSite), handlesContention: callSite === 'tryAcquire()' };
+  const lock = () => runtime.engine.acquireHandle(call);
+  return checkLock(runtime, { keys: key, options: { ...options, reentrant: false }, callSite })?.then(lock) ?? lock();
 }

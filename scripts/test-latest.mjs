@@ -12,7 +12,8 @@ const UPGRADED = [
   ...['ioredis', 'iovalkey', 'redis', 'redlock', '@sesamecare-oss/redlock'],
   ...['etcd3', '@grpc/grpc-js', 'node-zookeeper-client'],
   ...['mongodb', 'mongoose', 'bson', 'pg', 'postgres', 'mysql2', 'mariadb', 'better-sqlite3', '@photostructure/sqlite'],
-  ...['@mikro-orm', '@prisma', 'drizzle-orm', 'knex', 'kysely', 'sequelize', 'sequelize-typescript', 'typeorm'],
+  ...['@mikro-orm', '@prisma', 'drizzle-orm', 'knex', 'kysely', 'sequelize', 'sequelize-typescript'],
+  ...['typeorm', 'typeorm-transactional'],
 ];
 /** Packages whose later versions have another name. */
 const RENAMED = { '@mikro-orm/better-sqlite': '@mikro-orm/sqlite' };

@@ -73,6 +73,12 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    * 499. It must be synchronous: if it throws or returns a promise, an error is logged, and the default applies.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
+  /**
+   * Whether the call may run in a transaction of its caller, although a rollback leaves its record. Set it for work
+   * that a rollback does not undo either, such as a charge. Otherwise such a call is refused.
+   * @default false
+   */
+  readonly ignoreTransaction?: boolean;
 }
 
 export interface IdempotencyEncryption {
@@ -93,7 +99,7 @@ export interface IdempotencyEncryption {
 
 export interface IdempotencyModuleOptions extends Pick<
   IdempotencyOptions,
-  'retain' | 'lockTtl' | 'maxHold' | 'wait' | 'maxWaiters' | 'storeIf'
+  'retain' | 'lockTtl' | 'maxHold' | 'wait' | 'maxWaiters' | 'storeIf' | 'ignoreTransaction'
 > {
   /**
    * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
@@ -174,6 +180,7 @@ const SHARED_RULES = {
   wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
   // Limited, unlike that of locks: a client chooses how often it repeats a request, and each waiter keeps its payload.
   maxWaiters: rules.withDefault(100, rules.limit),
+  ignoreTransaction: rules.withDefault(false, rules.bool),
   storeIf: rules.optional(
     rules.func<(outcome: IdempotencyOutcome) => boolean>('a function that returns true or false'),
   ),

@@ -23,6 +23,7 @@ import { optionError } from '../core/options/index.js';
 import { logListenerErrors, publishEvents, startupLog } from '../nest/event-reporting.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
+import { checkRecord } from '../nest/transactions/unsafe-calls.js';
 import { attempt } from '../utils/attempt.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { sizeOf } from '../utils/plain-data.js';
@@ -71,6 +72,8 @@ export interface IdempotentCall extends CallIdentity {
   readonly options: IdempotencyOptions;
   /** The call site that error messages name: `run()`, or the decorator and its method. */
   readonly callSite: string;
+  /** The arguments of a decorated method. */
+  readonly args?: readonly unknown[];
   /** Runs the callback. */
   readonly execute: (lease: LeaseState) => Promise<Execution>;
 }
@@ -166,13 +169,20 @@ export class IdempotencyRuntime {
   /**
    * Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP.
    *
-   * @param deliver for a handler: passes the outcome through its interceptors, which can still fail the call
+   * @param deliver for a handler: passes the outcome through its interceptors, which can still fail the call, as one
+   *   does whose commit fails
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
+    const check = deliver || this.ignoresTransaction(call.options) ? undefined : checkRecord(call.callSite, call.args);
+    if (check !== undefined) await check;
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return this.replay(call, found);
     const execution = await found.execute();
     return deferErrors(resultOf(execution), this.settle(call, found, execution, deliver));
+  }
+
+  ignoresTransaction({ ignoreTransaction = this.settings.ignoreTransaction }: IdempotencyOptions): boolean {
+    return ignoreTransaction;
   }
 
   /** Returns the stored result or throws the stored exception, and reports the outcome of the call. */

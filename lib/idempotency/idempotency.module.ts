@@ -23,6 +23,7 @@ import {
   routeParameters,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
+import { LockTransactionsModule } from '../nest/transactions/transactions.module.js';
 import {
   DEFAULT_STORE,
   readModuleOptions,
@@ -45,7 +46,13 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   .setExtras<{ readonly isGlobal?: boolean }>({ isGlobal: true }, (module, { isGlobal = true }) => ({
     ...module,
     global: isGlobal,
-    imports: [...(module.imports ?? []), DiscoveryModule, LockLifecycleModule, LockInterceptorBindingModule],
+    imports: [
+      ...(module.imports ?? []),
+      DiscoveryModule,
+      LockLifecycleModule,
+      LockInterceptorBindingModule,
+      LockTransactionsModule,
+    ],
     providers: [...(module.providers ?? []), ...configuredProviders()],
     exports: [CONFIGURED_SERVICE, IdempotencyRuntimeRef],
   }))
@@ -178,7 +185,8 @@ function checkIdempotentMethods(
           'server-sent events cannot be replayed. Move the decorator to the service method that has the effect',
         );
       }
-      if (layersOf(method).some((layer) => idempotentMethodOf(layer) && isClsTransactional(layer, discovery))) {
+      const isInTransaction = (layer: object) => idempotentMethodOf(layer) && isClsTransactional(layer, discovery);
+      if (!runtime.ignoresTransaction(options) && layersOf(method).some(isInTransaction)) {
         throw optionError(
           callSite,
           '@Transactional() or a similar decorator wraps it, so the record would survive a failed commit. Use the order @Idempotent(), @DistributedLock(), @Transactional(), from top to bottom',

@@ -28,6 +28,7 @@ export class IdempotencyService {
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run
    * @throws LockOptionsError if `callback` returns an Observable or an async generator, as for
    *   `LockService.withLock()`. Nothing is recorded
+   * @throws LockOptionsError in an open transaction, unless `ignoreTransaction` is set. Use `onceInTransaction()` there
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;

@@ -215,6 +215,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       ...identity,
       options,
       callSite,
+      args,
       execute: (lease) => execute(() => watchedBody(lease), probe),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);

@@ -10,6 +10,10 @@ import { section } from '../utils/pages.js';
 import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
+const MAY_BE_KEPT = 'In a transaction, a lock lasts until the commit, unless it has ignoreTransaction: true.';
+const IGNORE_TRANSACTION =
+  'Keep transactions short, and lock their keys in one order. If the lock protects nothing that they read or write, set ignoreTransaction: true on it.';
+
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(events: LockEventHub, logger: LoggerService): void {
   // Keys can come from clients, and must not forge log lines.
@@ -70,8 +74,14 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   events.on('unavailable', (event) => {
     outage('acquisition', event, `"${event.key}" was not locked: the store "${event.store}" is unavailable`);
   });
-  events.on('contended', ({ key, waited, holder }) => {
-    write('debug', `"${key}" was not locked within ${Math.round(waited)} ms: ${holder ?? 'another owner'} holds it`);
+  events.on('contended', ({ key, template, waited, holder = 'another owner', transaction }) => {
+    const refused = `"${key}" was not locked within ${Math.round(waited)} ms`;
+    const reason = {
+      holder: `a transaction of ${holder} keeps it until its commit. ${IGNORE_TRANSACTION}`,
+      caller: `${holder} holds it, and keeps it until the commit if it is in a transaction, as this call is. ${IGNORE_TRANSACTION}`,
+    };
+    if (transaction === undefined) write('debug', `${refused}: ${holder} holds it. ${MAY_BE_KEPT}`);
+    else warn(`a kept lock of ${template ?? 'no template'}`, () => `${refused}: ${reason[transaction]}`);
   });
   const skippedAtShutdown = new Set<string>();
   events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {

@@ -36,6 +36,7 @@ import { provideLockStore, type NestjsLockStore } from '../../lib/integrations/n
 import { openTelemetry } from '../../lib/integrations/opentelemetry/index.js';
 import { LockHealthIndicator } from '../../lib/integrations/terminus/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { dummyKysely } from '../support/fakes/dummy-kysely.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
 import { TelemetrySdk } from '../support/telemetry-sdk.js';
@@ -204,6 +205,20 @@ describe.each([
 
   afterEach(async () => {
     await Promise.all([...[...apps].map(stop), fleet.clock.advance(60_000)]);
+  });
+
+  it("a lock lasts until the commit of a library in a provider's field", async () => {
+    @Injectable()
+    class Database {
+      readonly db = dummyKysely();
+    }
+    const app = await start({ providers: [Database, Orders] });
+    const isHeld = async () => (await app.get(LockService).inspect('order:7')) !== undefined;
+    const transaction = app.get(Database).db.transaction();
+    expect([await transaction.execute(() => app.get(Orders).promise(7).then(isHeld)), await isHeld()]).toEqual([
+      true,
+      false,
+    ]);
   });
 
   it('LockService acquires, inspects and releases locks', async () => {

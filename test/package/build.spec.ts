@@ -54,9 +54,9 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
   });
 
   test('the root entry loads no store and no feature', () => {
-    expect(sourcesLoadedBy('index').filter((source) => !/^lib\/(core\/|nest\/|utils\/|[^/]+$)/.test(source))).toEqual(
-      [],
-    );
+    expect(
+      sourcesLoadedBy('index').filter((source) => !/^lib\/(core\/|nest\/|sql\/|utils\/|[^/]+$)/.test(source)),
+    ).toEqual([]);
   });
 
   test.each(STORE_ENTRY_POINTS)('$name loads neither the engine nor another store', ({ name }) => {

@@ -15,6 +15,7 @@ describe('the simulation', () => {
     ['idempotency', 60],
     ['detach', 60],
     ['overload', 12],
+    ['transactions', 80],
   ])('finds no violation of the %s workload in its first %i seeds', (workload, seeds) => {
     expectSeedsToPass(workload, seeds);
   });

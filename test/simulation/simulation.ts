@@ -9,6 +9,7 @@ import { leaderWorkloads } from './workloads/leaders/index.js';
 import { jobWorkloads } from './workloads/jobs/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
 import { overloadWorkloads } from './workloads/overload/index.js';
+import { transactionWorkloads } from './workloads/transactions/index.js';
 import { findViolation, type Violation, type Workload } from './workloads/workload.js';
 
 /** Each workload has its own seeds, so adding one does not change the scenarios of another. */
@@ -19,6 +20,7 @@ export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   idempotency: idempotencyWorkloads,
   detach: detachWorkloads,
   overload: overloadWorkloads,
+  transactions: transactionWorkloads,
 };
 
 /** Longer than any delayed message plus the lease that it can win. */

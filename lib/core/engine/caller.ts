@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { EngineContext } from './engine-context.js';
 import type { LockEventName, LockEvents } from './reporting/lock-events.js';
+import type { Transaction, TransactionScope } from './transactions/transaction.js';
 
 /** The state of one call that spans all of its keys. Must be created in the async context of that call. */
 export class Caller {
@@ -16,9 +17,15 @@ export class Caller {
   constructor(
     private readonly context: EngineContext,
     release: 'automatic' | 'manual',
+    private readonly scope?: TransactionScope,
   ) {
     this.isManual = release === 'manual';
     this.since = context.clock.now();
+  }
+
+  /** The transaction that the call is a part of, unless that has gone on without it. */
+  get transaction(): Transaction | undefined {
+    return this.scope?.active?.transaction;
   }
 
   /** The time since the start of the call, in ms. */

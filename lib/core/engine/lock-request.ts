@@ -39,7 +39,7 @@ export interface LockRequest extends KeyOptions {
 export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention' | 'shouldRetry'> {
   readonly backend: Backend;
   readonly keys: readonly string[];
-  readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'enabled'>;
+  readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'>;
   /** One template for all keys, or one for each. */
   readonly template?: string | readonly string[] | undefined;
 }

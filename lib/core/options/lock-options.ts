@@ -64,6 +64,12 @@ export interface AcquireOptions {
    * it must be a constant and never the key itself. Default: none; a decorator uses its key template.
    */
   readonly template?: string;
+  /**
+   * Whether the lock has nothing to do with the transaction that it is acquired in, and ends with its own work.
+   * Otherwise, an exclusive lock lasts until the commit or rollback, so that the next holder sees what was written
+   * under it. Default `false`.
+   */
+  readonly ignoreTransaction?: boolean;
   /** A signal that cancels the wait. The call then rejects with the signal's `reason`. */
   readonly signal?: AbortSignal;
 }
@@ -134,6 +140,7 @@ export interface ResolvedLockOptions {
   readonly onContended: OnContended;
   readonly onLost: 'report' | 'throw';
   readonly reentrant: boolean;
+  readonly ignoreTransaction: boolean;
   readonly enabled: boolean;
 }
 
@@ -153,6 +160,7 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   onContended: 'throw',
   onLost: 'report',
   reentrant: false,
+  ignoreTransaction: false,
   enabled: true,
 };
 
@@ -186,6 +194,7 @@ const LOCK_RULES = {
   ),
   onLost: rules.oneOf('report', 'throw'),
   reentrant: rules.bool,
+  ignoreTransaction: rules.bool,
   enabled: rules.bool,
 } satisfies RulesFor<ResolvedLockOptions>;
 

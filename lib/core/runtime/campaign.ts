@@ -8,16 +8,24 @@ import { checkKey } from '../keys/index.js';
 import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
 
-/** Options for a leader's lock. `mode` and `permits` are not available, because an election has one leader. */
-export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits'>;
+/** Options for a leader's lock. An election has one leader, whose term is no part of a transaction. */
+export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits' | 'ignoreTransaction'>;
 
 /** The work of one term. `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */
 type TermBody<T> = (lock: Lock, stepDown: () => void) => T | Promise<T>;
 
-const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter((name) => name !== 'mode' && name !== 'permits');
+const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter(
+  (name) => !['mode', 'permits', 'ignoreTransaction'].includes(name),
+);
 
 /** These replace the module's defaults, which are meant for short locks. */
-const CAMPAIGN_DEFAULTS = { ...UNTIL_RELEASED, mode: EXCLUSIVE, wait: Infinity, maxWaiters: Infinity };
+const CAMPAIGN_DEFAULTS = {
+  ...UNTIL_RELEASED,
+  mode: EXCLUSIVE,
+  wait: Infinity,
+  maxWaiters: Infinity,
+  ignoreTransaction: true,
+};
 
 /** The validated participation of this process in one election. */
 export class Campaign {

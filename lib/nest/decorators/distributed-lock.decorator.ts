@@ -118,7 +118,8 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * Runs a method under a distributed lock, so that calls with the same key do not overlap, in any process.
  *
  * The lock is held until the returned promise settles, or until the returned Observable or async iterable ends. On a
- * handler, it also covers the interceptors of the method and its class, and is released before the response is sent.
+ * handler, it also covers the interceptors, and is released before the response is sent. In a transaction, an exclusive
+ * lock lasts until the commit or rollback.
  *
  * Placeholders are resolved from the arguments that the method receives, after pipes:
  *

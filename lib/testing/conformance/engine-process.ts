@@ -54,7 +54,14 @@ export class EngineProcess {
     const call: BodyCall<T> = {
       backend: this.#backend,
       keys: typeof keys === 'string' ? [keys] : keys,
-      options: { ...this.#defaults, ...request, reentrant: false, onLost: 'report', enabled: true },
+      options: {
+        ...this.#defaults,
+        ...request,
+        reentrant: false,
+        onLost: 'report',
+        ignoreTransaction: true,
+        enabled: true,
+      },
       onContended,
     };
     return this.engine.run(call, body);

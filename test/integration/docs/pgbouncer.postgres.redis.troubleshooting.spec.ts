@@ -23,6 +23,7 @@ import request from 'supertest';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
 import {
   DistributedLock,
+  keepLocks,
   LockService,
   OnOneInstance,
   WithoutOverlapping,
@@ -193,7 +194,17 @@ const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 /** Pairs of a pattern that selects quoted lines, and the scenario that must print them. */
 const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   [
-    /"statusCode":423|was not locked within/,
+    /a transaction of/,
+    async () => {
+      const { locks } = await startLocks();
+      await keepLocks(async () => {
+        await locks.withLock(KEY, () => undefined);
+        await failureOf(locks.withLock(KEY, { wait: 10, ignoreTransaction: true }, () => undefined));
+      });
+    },
+  ],
+  [
+    /"statusCode":423|ms: \S+ holds it/,
     async () => {
       const { app, locks } = await startLocks({}, route());
       await locks.acquire(KEY);

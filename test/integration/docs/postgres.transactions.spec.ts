@@ -4,7 +4,7 @@ import { EntitySchema, MikroORM, RequestContext } from '@mikro-orm/postgresql';
 import * as common from '@nestjs/common';
 import { APP_INTERCEPTOR } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
-import { DistributedLock, LockInterceptor, lockKey, LockKey, LockModule, LockService } from 'nestjs-distributed-lock';
+import { DistributedLock, keepLocks, lockKey, LockModule, LockService } from 'nestjs-distributed-lock';
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { lockInTransaction } from 'nestjs-distributed-lock/transaction';
 import pg from 'pg';
@@ -75,13 +75,13 @@ type Edit = (code: string) => string;
 async function load(text: string, edit: Edit = (code) => code, given: object = {}): Promise<common.Type> {
   const example = examples('ts').find(({ file, code }) => PAGES.includes(file) && code.includes(text))!;
   const scope = {
-    ...{ ...common, APP_INTERCEPTOR, defer, lastValueFrom, DataSource, Transactional, Account },
-    ...{ DistributedLock, LockInterceptor, LockKey, ...given },
+    ...{ ...common, defer, lastValueFrom, DataSource, Transactional, Account },
+    ...{ DistributedLock, ...given },
     // A busy machine must not turn a wait into a timeout.
     lockInTransaction: (tx: EntityManager, key: string) => lockInTransaction(tx, key, { wait: '1m' }),
   };
   const made = runnable({ ...example, code: edit(example.code) }, scope);
-  if (!example.code.includes('export class')) return made as common.Type;
+  if (!example.code.includes('export ')) return made as common.Type;
   return Object.values(await (made as () => Promise<Record<string, common.Type>>)())[0]!;
 }
 
@@ -134,8 +134,10 @@ const twoCalls = async (call: () => Promise<unknown>) => (await race([call, call
 const connectionsOf = async (call: () => Promise<unknown>) =>
   (await race(Array.from({ length: POOL_SIZE }, () => call))).connections;
 
-const accounts = new (await load('manager: EntityManager'))();
-const unlocked = new (await load('manager: EntityManager', (code) => code.replace(/await lockInTransaction.*/, '')))();
+const accounts = new (await load('withdraw(manager: EntityManager'))();
+const unlocked = new (await load('withdraw(manager: EntityManager', (code) =>
+  code.replace(/await lockInTransaction.*/, ''),
+))();
 
 describe('the two forms', () => {
   async function lockThenBegin(): Promise<() => Promise<unknown>> {
@@ -158,9 +160,8 @@ describe('the two forms', () => {
     expect((await race([await lockThenBegin(), inTransaction])).outcomes).toEqual(TWICE);
   });
 
-  it('under REPEATABLE READ, a lock in the transaction leaves the waiter with an old snapshot', async () => {
-    const outcomes = await twoCalls(() => inTransaction('REPEATABLE READ'));
-    expect(outcomes).toEqual(['paid', expect.stringContaining('could not serialize')]);
+  it('under REPEATABLE READ, a lock in the transaction is refused', async () => {
+    await expect(inTransaction('REPEATABLE READ')).rejects.toThrow('READ COMMITTED');
   });
 
   it('waiters outside a transaction leave the pool free', async () => {
@@ -172,26 +173,27 @@ describe('the two forms', () => {
   });
 });
 
-describe('@Transactional() of nestjs-cls', () => {
-  const swap: Edit = (code) => code.replace(/^(.*\n)(.*\n)/, '$2$1');
-
-  it.each([
-    { form: 'lockInTransaction()', text: 'txHost', joins: false, outcomes: ONCE },
-    { form: 'lockInTransaction()', text: 'txHost', joins: true, outcomes: ONCE },
-    { form: 'a lock above it', text: '@LockKey', joins: false, outcomes: ONCE },
-    { form: 'a lock above it', text: '@LockKey', joins: true, outcomes: TWICE },
-    { form: 'a lock below it', text: '@LockKey', edit: swap, joins: false, outcomes: TWICE },
-  ])("with $form, in a caller's transaction: $joins, gives $outcomes", async ({ text, edit, joins, outcomes }) => {
-    const Service = await load(text, edit);
+describe('@Transactional() of nestjs-cls on the caller', () => {
+  it.each<[string, string[], Edit]>([
+    ['as shown', ONCE, (code) => code],
+    ['with ignoreTransaction', TWICE, (code) => code.replace("<id>'", "<id>', { ignoreTransaction: true }")],
+  ])('%s gives %j', async (_name, outcomes, edit) => {
+    const Service = await load('class CheckoutService', edit, { TransactionHost });
     const adapter = new TransactionalAdapterTypeOrm({ dataSourceToken: DataSource });
     const cls = ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] });
     const app = await start({ imports: [cls], providers: [Service] });
-    const txHost = app.get(TransactionHost);
-    const checkAndDebit = (id: number, amount: number) => unlocked.withdraw(txHost.tx, id, amount);
-    const service = Object.assign(app.get(Service), { txHost, checkAndDebit });
-    const withdraw = () => service.withdraw(1, AMOUNT);
-    expect(await twoCalls(joins ? () => txHost.withTransaction(withdraw) : withdraw)).toEqual(outcomes);
+    expect(await twoCalls(() => app.get(Service).checkout(1, AMOUNT))).toEqual(outcomes);
   });
+});
+
+it('a manual transaction in keepLocks() pays once', async () => {
+  const inTransaction = (await load('function inTransaction', (code) => `${code}return { inTransaction };`, {
+    keepLocks,
+  })) as unknown as (source: DataSource, work: (manager: EntityManager) => Promise<unknown>) => Promise<unknown>;
+  await start();
+  const withdraw = (manager: EntityManager) =>
+    locks!.withLock('account:1', () => unlocked.withdraw(manager, 1, AMOUNT));
+  expect(await twoCalls(() => inTransaction(dataSource, withdraw))).toEqual(ONCE);
 });
 
 describe.each<[string, Edit]>([
@@ -287,13 +289,14 @@ describe('a transaction interceptor', () => {
     expect(await twoCalls(await route('/in-transaction', [committingIn(inTap)]))).toEqual(ONCE);
   });
 
-  it.each<[string, string[], Edit]>([
-    ['after', ONCE, (code) => code],
-    ['without', TWICE, (code) => code.replace(/.*LockInterceptor.*/, '')],
-  ])('that is global, %s LockInterceptor, gives %j', async (_name, outcomes, edit) => {
-    const TransactionInterceptor = await load('class TransactionInterceptor');
-    const module = await load('APP_INTERCEPTOR', edit, { TransactionInterceptor });
-    expect(await twoCalls(await route('/decorated', [], [module]))).toEqual(outcomes);
+  it.each(['from the page', 'with concatMap()'])('%s pays once as a global interceptor', async (kind) => {
+    const provider =
+      kind === 'from the page'
+        ? { useClass: await load('class TransactionInterceptor') }
+        : { useValue: committingIn((commit) => concatMap(commit)) };
+    @common.Module({ providers: [{ provide: APP_INTERCEPTOR, ...provider }] })
+    class TransactionsModule {}
+    expect(await twoCalls(await route('/decorated', [], [TransactionsModule]))).toEqual(ONCE);
   });
 });
 

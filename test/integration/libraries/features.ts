@@ -13,6 +13,7 @@ import {
 import { LIBRARIES, type Address, type Opened } from '../../support/orms/libraries.mjs';
 import { excludes, openStores } from '../pools/excludes.js';
 import { bank } from './bank.js';
+import { keptLocks } from './kept-locks.js';
 import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
 
 /** One database, and the stores for it. */
@@ -197,11 +198,9 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
   });
 
   if (dialect !== 'sqlite') {
-    bank(
-      dialect,
-      address,
-      libraries.map(([name]) => name),
-    );
+    const names = libraries.map(([name]) => name);
+    bank(dialect, address, names);
+    keptLocks(dialect, address, names);
 
     it('connects with settings whose password is not enumerable', async () => {
       const { host, port, user, password, database } = address();

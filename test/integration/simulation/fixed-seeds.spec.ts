@@ -22,6 +22,10 @@ describe('the simulation', () => {
     expectSeedsToPass('detach', 300);
   });
 
+  it('finds no violation in the fixed seeds of the transaction workload', () => {
+    expectSeedsToPass('transactions', 400);
+  });
+
   it('keeps an overloaded key at its capacity, in the fixed seeds of the overload workload', () => {
     expectSeedsToPass('overload', 60);
   });

@@ -1,6 +1,8 @@
 // Runs the example for Prisma 8, which prisma8.postgres.spec.ts has compiled as accounts.js.
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { NestFactory } from '@nestjs/core';
+import { LockModule, LockService } from 'nestjs-distributed-lock';
 import { fencedRow } from 'nestjs-distributed-lock/fencing';
 import { postgresRecords, postgresStore } from 'nestjs-distributed-lock/postgres';
 import { lockInTransaction, onceInTransaction } from 'nestjs-distributed-lock/transaction';
@@ -30,6 +32,19 @@ test('concurrent withdrawals lose no update', async () => {
   const errors = outcomes.flatMap(({ reason }) => reason?.name ?? []);
   assert.deepEqual(errors, ['ConflictException', 'ConflictException']);
   assert.equal(await balanceOf(1), 0);
+});
+
+test("a store's lock lasts until the commit", async () => {
+  const imports = [LockModule.forRoot({ store: postgresStore({ pool, schema }) })];
+  const module = { module: class {}, imports, providers: [{ provide: 'db', useValue: db }] };
+  const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+  const locks = app.get(LockService);
+  try {
+    assert.ok(await db.transaction(() => locks.withLock('kept', () => undefined).then(() => locks.inspect('kept'))));
+    assert.equal(await locks.inspect('kept'), undefined);
+  } finally {
+    await app.close();
+  }
 });
 
 test('a contended transaction stays usable, and fencing tokens keep all their digits', async () => {

@@ -34,9 +34,17 @@ it('logs contention at debug level only', () => {
   events.emit('contended', { ...about, waited: 5000.4, holder: 'host:1' });
   events.emit('contended', { ...about, waited: 0, holder: undefined });
   expect(lines).toEqual([
-    ['debug', '"order:7" was not locked within 5000 ms: host:1 holds it'],
-    ['debug', '"order:7" was not locked within 0 ms: another owner holds it'],
+    ['debug', expect.stringMatching(/^"order:7" was not locked within 5000 ms: host:1 holds it.*ignoreTransaction/)],
+    ['debug', expect.stringContaining('"order:7" was not locked within 0 ms: another owner holds it')],
   ]);
+});
+
+it.each([
+  ['holder', 'a transaction of host:1 keeps it until its commit'],
+  ['caller', 'host:1 holds it, and keeps it until the commit if it is in a transaction'],
+] as const)('warns once of timeouts that involve the transaction of the %s', (transaction, reason) => {
+  for (const waited of [5000, 5001]) events.emit('contended', { ...about, waited, holder: 'host:1', transaction });
+  expect(lines).toEqual([['warn', expect.stringMatching(new RegExp(`5000 ms: ${reason}.*ignoreTransaction: true`))]]);
 });
 
 it('escapes the control characters of a key, in log lines and in errors', () => {

@@ -28,6 +28,7 @@ export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOff
     limitOf(request) !== Infinity &&
     canUseSameLease(request, next) &&
     !lease.mayExceedTtl &&
+    !hold.isBorrowed &&
     lease.sharedToken === undefined &&
     hold.handOffs < Math.min(max, MAX_HAND_OFFS) &&
     now - lease.grantedAt < time &&

@@ -29,6 +29,8 @@ export interface Renewal {
 
 /** A user of a lease. */
 export interface LeaseListener {
+  /** Whether a transaction keeps it. */
+  readonly isKept?: boolean;
   onLost(reason: string, cause?: unknown): void;
   onRenewal?(renewal: Renewal): void;
 }
@@ -142,6 +144,11 @@ export class Lease implements Due {
     this.#ttl = ttl;
     this.#autoRenew = renew;
     this.schedule();
+  }
+
+  /** Adds a holder with options of its own. It must not weaken the lease for the others, so it limits itself. */
+  join(listener: LeaseListener, ttl: number): void {
+    this.assign(listener, { ttl: Math.max(this.#ttl, ttl), renew: true });
   }
 
   unassign(listener: LeaseListener): void {

@@ -56,7 +56,7 @@ export interface Lock extends AsyncDisposable {
   extend(duration?: Duration): Promise<number>;
   /**
    * Releases the lock. Never rejects, and repeated calls return the same result. A key that reentrant calls share stays
-   * locked until the last of them releases it.
+   * locked until the last of them releases it, and one that was acquired in a transaction until that has ended.
    *
    * @returns `true` if the lock was held until now; `false` if it was already lost, or if the store did not reply, in
    *   which case the release is retried in the background

@@ -18,7 +18,15 @@ export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
   acquired: LockEventSubject & { readonly waited: number; readonly handedOff: boolean };
   /** A call gave up because another owner held the key. */
-  contended: LockEventSubject & { readonly waited: number; readonly holder: string | undefined };
+  contended: LockEventSubject & {
+    readonly waited: number;
+    readonly holder: string | undefined;
+    /**
+     * `holder`: a transaction of this process keeps the key until it ends. `caller`: the call has timed out in a
+     * transaction, behind a holder of which that is unknown.
+     */
+    readonly transaction?: 'holder' | 'caller' | undefined;
+  };
   /** A call gave up because the store failed or did not respond. */
   unavailable: LockEventSubject & { readonly waited: number; readonly cause: unknown };
   /**

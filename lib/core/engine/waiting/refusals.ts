@@ -75,7 +75,8 @@ export class Refusals {
   obstacle(waiter: Waiter): Refusal | undefined {
     const now = this.context.clock.now();
     if (this.isTakenLocally(waiter)) {
-      return { kind: 'contended', holder: this.context.label, retryIn: this.leases.firstMinHoldEnd - now };
+      const isKept = this.leases.exclusive?.listeners.some((listener) => listener.isKept) ?? false;
+      return { kind: 'contended', holder: this.context.label, isKept, retryIn: this.leases.firstMinHoldEnd - now };
     }
     const acquirer = this.requests.statusSourceOf(waiter);
     if (acquirer?.status === undefined) return undefined;

@@ -14,7 +14,7 @@ import type { EngineContext } from '../engine-context.js';
 import type { Activity } from '../grace-period.js';
 import type { Hold } from '../holding/hold.js';
 import { limitOf, type LockRequest } from '../lock-request.js';
-import { about } from '../reporting/lock-events.js';
+import { about, type LockEvents } from '../reporting/lock-events.js';
 import type { WaitTrace } from '../reporting/lock-telemetry.js';
 
 const MAX_REFRESH_LEAD_MS = 1_000;
@@ -31,6 +31,8 @@ export type Refusal =
       /** Default: the waiter's key. */
       readonly key?: string | undefined;
       readonly holder: string | undefined;
+      /** Whether a transaction keeps the key. It is known only for a holder in this process. */
+      readonly isKept?: boolean;
       /** Set if the local queue was full. */
       readonly maxWaiters?: number;
       /** The time for which `minHold` is expected to keep the key taken, in ms. */
@@ -71,6 +73,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   readonly promise: Promise<Hold>;
   /** Called when its request has to wait, because the key is taken or the store is unreachable, and on a refusal. */
   onBlocked: (() => void) | undefined;
+  hasEnded = false;
 
   readonly #backend: Backend;
   readonly #ancestors: readonly Hold[];
@@ -162,8 +165,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   grant(hold: Hold): void {
-    const { handOffs, acquiredAt } = hold;
-    const handedOff = handOffs > 0;
+    const { handOffs, isBorrowed, acquiredAt } = hold;
+    const handedOff = handOffs > 0 || isBorrowed;
     this.#stop();
     this.#hold = hold;
     this.caller.acquiredKeys += 1;
@@ -258,8 +261,8 @@ export class Waiter implements Queued<Waiter>, Activity {
         const ancestor = this.#checkAncestors();
         if (ancestor && !this.request.handlesContention)
           return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
-        const { holder, maxWaiters, retryIn } = refusal;
-        this.caller.emit('contended', () => ({ ...this.#about, waited, holder }));
+        const { holder, isKept, maxWaiters, retryIn } = refusal;
+        this.caller.emit('contended', () => ({ ...this.#about, waited, holder, transaction: this.#blame(isKept) }));
         return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters, retryIn });
       }
       case 'unavailable': {
@@ -269,6 +272,12 @@ export class Waiter implements Queued<Waiter>, Activity {
         return new LockUnavailableError(`"${key}" was not locked: ${failure}`, { key, cause });
       }
     }
+  }
+
+  /** A store does not know whether a transaction keeps a key, but other processes run the same code as the caller. */
+  #blame(isKept: boolean | undefined): LockEvents['contended']['transaction'] {
+    if (isKept !== undefined) return isKept ? 'holder' : undefined;
+    return this.caller.transaction !== undefined && !this.isSingleAttempt ? 'caller' : undefined;
   }
 
   #describeSilence(silentFor: number): string {
@@ -281,6 +290,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   #stop(): void {
+    this.hasEnded = true;
     this.#timer?.cancel();
     this.#warningTimer?.cancel();
     this.#stopListening?.();

@@ -1,0 +1,134 @@
+import type { Clock, Timer } from '../../contract/index.js';
+import type { LockLostError } from '../../errors/index.js';
+import type { Backend } from '../backend/backend.js';
+import type { Hold } from '../holding/hold.js';
+import { limitOf } from '../lock-request.js';
+import type { KeyQueue } from '../waiting/key-queue.js';
+import type { Waiter } from '../waiting/waiter.js';
+
+/** A transaction, as its keys see it. */
+export interface Keeper {
+  /** The keys that it must release or pass on when it ends. */
+  readonly kept: Set<KeptKey>;
+  /** Whether it is `other`, or runs as a part of it. */
+  isWithin(other: Keeper): boolean;
+}
+
+/** The keys that an outermost transaction and its inner ones keep, or wait for. */
+export class KeptKeys {
+  #stores: Map<Backend, Map<string, KeptKey>> | undefined;
+
+  of(backend: Backend, key: string, clock: Clock): KeptKey {
+    const keys = (this.#stores ??= new Map<Backend, Map<string, KeptKey>>()).get(backend) ?? new Map<string, KeptKey>();
+    const kept = keys.get(key) ?? new KeptKey(clock, () => keys.get(key) === kept && keys.delete(key));
+    this.#stores.set(backend, keys.set(key, kept));
+    return kept;
+  }
+
+  /** Must be called when a call has ended, with or without its keys. */
+  serve(backend: Backend, keys: readonly string[]): void {
+    for (const key of keys) this.#stores?.get(backend)?.get(key)?.serve();
+  }
+}
+
+/**
+ * One key of a transaction. It keeps a hold after its call has ended, and lends that hold's lease to the transaction's
+ * later calls, which would otherwise wait for their own commit. Each of them gets a hold of its own, with its options.
+ *
+ * Those calls also wait in the key's queue, which times them out, and serves them if the transaction ends first.
+ */
+export class KeptKey {
+  #hold: Hold | undefined;
+  /** The innermost transaction that has used the key. No call outside it may see its writes before it has ended. */
+  #keeper: Keeper | undefined;
+  readonly #waiters = new Map<Waiter, KeyQueue>();
+  #minHoldTimer: Timer | undefined;
+  #isLossFatal = false;
+  #earlierLoss: LockLostError | undefined;
+
+  constructor(
+    private readonly clock: Clock,
+    /** Called when it has neither a hold nor a waiter. */
+    private readonly onIdle: () => void,
+  ) {}
+
+  /** The error of a lock that was lost although one of its calls has `onLost: 'throw'`. */
+  get fatalLoss(): LockLostError | undefined {
+    const loss = this.#isLossFatal && this.#hold?.checkHeld() === false ? this.#hold.lostError : undefined;
+    return this.#earlierLoss ?? loss;
+  }
+
+  /** Serves a new call at once, or else puts it into the key's queue. */
+  enqueue(waiter: Waiter, queue: KeyQueue): void {
+    if (this.#lendTo(waiter, queue)) return;
+    this.#waiters.set(waiter, queue);
+    queue.enqueue(waiter);
+    this.#watchMinHold();
+  }
+
+  /** Keeps the key for an exclusive call that starts. Of two holds, it keeps the one whose limits end later. */
+  keep(hold: Hold, keeper: Keeper, onLost: 'report' | 'throw'): void {
+    const earlier = this.#hold;
+    this.#earlierLoss = this.fatalLoss;
+    this.#isLossFatal ||= onLost === 'throw';
+    this.#setKeeper(keeper);
+    if (earlier?.checkHeld() && earlier.limitEnd >= hold.limitEnd) return;
+    this.#hold = hold;
+    hold.keep();
+    void earlier?.letGo();
+  }
+
+  /** Lends the lease to the waiting calls that can have it now, in their order. */
+  serve(): void {
+    for (const [waiter, queue] of this.#waiters) {
+      if (waiter.hasEnded || this.#lendTo(waiter, queue)) this.#waiters.delete(waiter);
+      else if (this.#mayBorrow(waiter)) break;
+    }
+    this.#watchMinHold();
+    if (this.#hold === undefined && this.#waiters.size === 0) this.onIdle();
+  }
+
+  passTo(keeper: Keeper): void {
+    this.#setKeeper(keeper);
+    this.serve();
+  }
+
+  async release(): Promise<void> {
+    const hold = this.#hold;
+    this.#hold = undefined;
+    this.#setKeeper(undefined);
+    this.serve();
+    await hold?.letGo();
+  }
+
+  #setKeeper(keeper: Keeper | undefined): void {
+    this.#keeper?.kept.delete(this);
+    this.#keeper = keeper;
+    keeper?.kept.add(this);
+  }
+
+  #mayBorrow({ caller }: Waiter): boolean {
+    return this.#keeper !== undefined && caller.transaction?.isWithin(this.#keeper) === true;
+  }
+
+  #lendTo(waiter: Waiter, queue: KeyQueue): boolean {
+    const hold = this.#hold;
+    if (!hold?.checkHeld() || !this.#mayBorrow(waiter) || waiter.request.signal?.aborted) return false;
+    // The calls of one transaction exclude each other like any others, and observe a cool-down.
+    const limits = queue.holds.filter(({ isInUse }) => isInUse).map(({ request }) => limitOf(request));
+    if (limits.length >= Math.min(limitOf(waiter.request), ...limits) || this.#coolDown > 0) return false;
+    queue.lend(waiter, hold);
+    return true;
+  }
+
+  /** The rest of `minHold`, in ms. */
+  get #coolDown(): number {
+    return (this.#hold?.lease.minHoldEnd ?? -Infinity) - this.clock.now();
+  }
+
+  #watchMinHold(): void {
+    this.#minHoldTimer?.cancel();
+    if (this.#waiters.size > 0 && this.#coolDown > 0)
+      this.#minHoldTimer = this.clock.after(Math.max(1, this.#coolDown), () => this.serve());
+  }
+}

@@ -1,0 +1,149 @@
+import { AsyncContext } from '../../../utils/async-context.js';
+import { deferErrors } from '../../../utils/deferred-errors.js';
+import { show } from '../../../utils/show.js';
+import { isThenable } from '../../../utils/thenable.js';
+import type { Clock } from '../../contract/index.js';
+import { LockLostError } from '../../errors/index.js';
+import { optionError } from '../../options/index.js';
+import type { Hold } from '../holding/hold.js';
+import { limitOf, type LockCall } from '../lock-request.js';
+import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
+
+const scopes = new AsyncContext<TransactionScope>();
+
+/**
+ * The code that is a part of a transaction. Background work inherits the async context, so the context alone cannot
+ * tell: a scope also ends, and its code then belongs to the next one out.
+ */
+export class TransactionScope {
+  hasEnded = false;
+
+  /** @param kind the application's callback, or the library's hooks around it, which can run after the commit */
+  constructor(
+    readonly transaction: Transaction,
+    readonly kind: 'callback' | 'hooks',
+  ) {}
+
+  /** Returns the scope of the running code, if that is a part of a transaction. */
+  static current(): TransactionScope | undefined {
+    return scopes.get()?.active;
+  }
+
+  /** This scope or, once it has ended, the nearest one around it that has not. */
+  get active(): TransactionScope | undefined {
+    return this.hasEnded || !this.transaction.isOpen ? this.transaction.outer?.active : this;
+  }
+
+  /** Calls `callback` in this scope, and also starts a lazy query that it returns, as those of Prisma and Knex are. */
+  run(callback: () => unknown): unknown {
+    return scopes.run(this, () => {
+      const result = callback();
+      return isThenable(result) ? Promise.resolve(result) : result;
+    });
+  }
+}
+
+/** Returns the transactions whose callbacks the running code is in, innermost first. */
+export function enclosingTransactions(): Transaction[] {
+  const transactions: Transaction[] = [];
+  for (let scope = TransactionScope.current(); scope !== undefined; scope = scope.transaction.outer?.active)
+    if (scope.kind === 'callback') transactions.push(scope.transaction);
+  return transactions;
+}
+
+/**
+ * A transaction of the application, which keeps the exclusive locks of its calls until it has ended.
+ *
+ * An inner transaction passes them on to the outer one, because its calls may have written through either.
+ */
+export class Transaction implements Keeper {
+  isOpen = true;
+  outer: TransactionScope | undefined = TransactionScope.current();
+  /** Shared with the outer transactions. */
+  readonly keys: KeptKeys = this.outer?.transaction.keys ?? new KeptKeys();
+  readonly kept = new Set<KeptKey>();
+
+  /**
+   * Runs a transaction, and releases its locks before the caller continues.
+   *
+   * @param transact begins it, and returns or settles after the commit or rollback
+   */
+  static run(transact: (transaction: Transaction) => unknown): unknown {
+    const transaction = new Transaction();
+    let outcome: unknown;
+    try {
+      outcome = new TransactionScope(transaction, 'hooks').run(() => transact(transaction));
+    } finally {
+      // The transactions of a synchronous SQLite driver return their result.
+      if (!isThenable(outcome)) void transaction.#end();
+    }
+    return isThenable(outcome) ? transaction.#endAfter(outcome) : outcome;
+  }
+
+  /** Runs the application's callback. With `onLost: 'throw'`, a lost lock fails it, so that the library rolls back. */
+  runCallback(callback: () => unknown): unknown {
+    // nestjs-cls calls its callback within the transaction that its adapter has begun.
+    const inner = TransactionScope.current()?.transaction;
+    const scope = new TransactionScope(inner?.isWithin(this) ? inner : this, 'callback');
+    const outcome = scope.run(callback);
+    // A callback of Knex that returns no promise goes on until it commits by itself.
+    if (!isThenable(outcome)) return outcome;
+    return Promise.resolve(outcome)
+      .finally(() => (scope.hasEnded = true))
+      .then((result) => {
+        for (const { fatalLoss: lost } of scope.transaction.kept)
+          if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
+        return result;
+      });
+  }
+
+  /** Keeps the keys of a call that starts. A permit or a reader's lock would block the transaction's later calls. */
+  keep(holds: readonly Hold[], options: LockCall['options'], clock: Clock): void {
+    if (limitOf(options) > 1) return;
+    for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options.onLost);
+  }
+
+  isWithin(other: Keeper): boolean {
+    return this === other || (this.outer?.active?.transaction.isWithin(other) ?? false);
+  }
+
+  async #endAfter(outcome: PromiseLike<unknown>): Promise<unknown> {
+    let result: unknown;
+    try {
+      return (result = await outcome);
+    } finally {
+      await deferErrors(result, this.#end());
+    }
+  }
+
+  /** @returns the release, or `undefined` if there is nothing to wait for */
+  #end(): Promise<unknown> | undefined {
+    this.isOpen = false;
+    while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
+    const heir = this.outer?.transaction;
+    const kept = [...this.kept];
+    if (heir === undefined) return kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
+    for (const key of kept) key.passTo(heir);
+    return undefined;
+  }
+}
+
+/**
+ * Runs `transact`, and keeps the exclusive locks that are acquired in it until it has settled.
+ *
+ * The module does that by itself for the callback transactions of an ORM. Wrap this function around a transaction that
+ * you begin and commit manually, such as that of a `QueryRunner`, from its `BEGIN` to its `COMMIT`. On MySQL and
+ * MariaDB, begin it with `READ COMMITTED`.
+ *
+ * @returns the result of `transact`, after the release
+ * @throws LockLostError if a lock with `onLost: 'throw'` was lost before `transact` returned
+ */
+export async function keepLocks<T>(transact: () => T | PromiseLike<T>): Promise<T> {
+  if (typeof transact !== 'function') {
+    throw optionError(
+      'keepLocks()',
+      `the argument is ${show(transact)}, but must be a function that begins and ends the transaction`,
+    );
+  }
+  return (await Transaction.run((transaction) => transaction.runCallback(transact))) as T;
+}

@@ -1,0 +1,52 @@
+// Wraps methods of one object, and leaves its class as it is.
+import { types } from 'node:util';
+import { fieldOf, hasMembers } from './library-objects.js';
+
+export type Args = readonly unknown[];
+/** Runs in place of a method. `method` calls the original, on the same `self`. */
+export type Around = (method: (args: Args) => unknown, args: Args, self: unknown) => unknown;
+
+type Method = (...args: Args) => unknown;
+
+const wrappers = new WeakSet<object>();
+
+/** Leaves out the methods that are missing, or already wrapped. */
+export function wrap(target: unknown, names: readonly string[], around: Around): void {
+  if (!hasMembers(target)) return;
+  for (const name of names) {
+    const method = methodOf(target, name);
+    if (method === undefined || wrappers.has(method)) continue;
+    // A test can spy on the prototype later.
+    const owner = Object.hasOwn(target, name) ? null : Reflect.getPrototypeOf(target);
+    // The Proxy keeps the members of a mock function.
+    const value = new Proxy(method, {
+      apply: (_, self: unknown, args: Args) =>
+        around((given) => Reflect.apply(methodOf(owner, name) ?? method, self, given), args, self),
+    });
+    wrappers.add(value);
+    Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
+  }
+}
+
+/** Wraps methods that return, or resolve to, an object whose own methods must be wrapped. */
+export function derive(
+  target: unknown,
+  names: readonly string[],
+  wrapResult: (result: unknown, args: Args) => void,
+): void {
+  wrap(target, names, (method, args) => {
+    const onResult = (result: unknown): unknown => {
+      wrapResult(result, args);
+      return result;
+    };
+    const result = method(args);
+    return types.isPromise(result) ? result.then(onResult) : onResult(result);
+  });
+}
+
+/** Bypasses the Proxy of Nest's `instrument` option, which would bind the method to its object. */
+function methodOf(target: object | null, name: string): Method | undefined {
+  if (target === null) return undefined;
+  const method = fieldOf(target, name);
+  return typeof method === 'function' ? (method as Method) : methodOf(Reflect.getPrototypeOf(target), name);
+}
