@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
-import { LockService } from '../../../lib/index.js';
+import { keepLocks, LockService } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { manualClock } from '../../../lib/testing/manual-clock.js';
 
@@ -25,6 +25,10 @@ const drop = async (key: string, release: boolean): Promise<void> => {
 const kept = await locks.acquire('kept');
 await drop('dropped', false);
 await drop('released', true);
+// Its key stays held, because the transaction never ends.
+await new Promise(
+  (resolve) => void keepLocks(() => drop('in a transaction', true).then(() => new Promise(() => resolve(0)))),
+);
 await locks.withLock('body', async () => undefined);
 let renewed = 0;
 locks.on('renewed', ({ key }) => (renewed += key === 'dropped' ? 1 : 0));

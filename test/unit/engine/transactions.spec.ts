@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Transaction } from '../../../lib/core/engine/transactions/transaction.js';
 import {
   keepLocks,
   LockContendedError,
@@ -9,7 +10,7 @@ import {
   type LockService,
 } from '../../../lib/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
-import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
+import { VirtualFleet, type Outcome } from '../../support/fakes/virtual-fleet.js';
 
 let fleet: VirtualFleet;
 let locks: LockService;
@@ -233,6 +234,36 @@ describe('a further call for a key that its transaction keeps', () => {
     expect(calls.value?.map(({ from }) => from)).toEqual([10, 10, 20]);
   });
 
+  it('does not shorten the lease of an earlier call', async () => {
+    transaction(60_000, () => work(0).then(() => work(0, { ttl: 100 })));
+    await fleet.clock.advance(40_000);
+    fleet.block(5_000);
+    expect(await isHeld()).toBe(true);
+  });
+
+  it('observes the longest minHold of concurrent readers', async () => {
+    const read = (minHold: number) => work(10, { mode: 'shared', minHold });
+    transaction(0, () => work(0).then(() => Promise.all([read(500), read(0)])));
+    expect(await nextHolder()).toBe(500);
+  });
+
+  it("leaves no request in the store's queue", async () => {
+    transaction(100, () => Promise.all([work(10), work(10, { mode: 'shared' })]));
+    await fleet.clock.advance(5);
+    expect((await locks.inspect('a'))?.waiters).toBe(1);
+    await fleet.clock.advance(10);
+    expect((await locks.inspect('a'))?.waiters).toBe(0);
+  });
+
+  it('does not hand the exclusive lease off as a permit', async () => {
+    const permit = () => fleet.track(work(10, { permits: 2 }));
+    transaction(1, () => work(0).then(permit));
+    await fleet.clock.advance(2);
+    const others = [permit(), permit()];
+    await fleet.clock.advance(30);
+    expect(others.map(({ value }) => value?.from)).toEqual([10, 10]);
+  });
+
   it('still needs reentrant if it is nested', async () => {
     const calls = transaction(0, async () => {
       await work(0);
@@ -300,6 +331,20 @@ describe('a background call that outlives its transaction', () => {
     await fleet.clock.advance(200);
     expect(committed.value?.map(({ value }) => value?.from)).toEqual([0, 100]);
     expect(await isHeld()).toBe(false);
+  });
+
+  it("waits for the commit if it starts after the callback, unlike a call in the library's hooks", async () => {
+    let background: Outcome<{ from: number }> | undefined;
+    const hook = Transaction.run(async (followed) => {
+      await followed.runCallback(async () => {
+        await work(0);
+        background = fleet.track(fleet.sleep(10).then(() => work(0)));
+      });
+      await fleet.sleep(100);
+      return work(10);
+    });
+    await fleet.clock.advance(110);
+    expect([await hook, background?.value]).toMatchObject([{ from: 100 }, { from: 110 }]);
   });
 
   it('is an ordinary call if it starts later', async () => {
