@@ -22,7 +22,7 @@ export { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 // The service
 export { LockService } from './lock.service.js';
 export { createLockService, type StandaloneLockOptions, type StandaloneLockService } from './lock-standalone.js';
-export { keepLocks } from './core/engine/transactions/transaction.js';
+export { keepLocks, type KeepLocksOptions } from './core/runtime/keep-locks.js';
 export type { Lock, LockBody, LockJson } from './core/engine/holding/lock.js';
 export type {
   LockEventListener,

@@ -22,6 +22,7 @@ import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { dummyKysely } from '../support/fakes/dummy-kysely.js';
 import { ErrorLog, keysOf, lockModule } from '../support/nest/application.js';
+import { Gate } from '../support/time.js';
 
 const cleanUps = useCleanUps();
 
@@ -61,6 +62,17 @@ describe('the transactions of a library', () => {
     expect(await keysOf(app).free('a')).toBe(true);
   });
 
+  it('are followed on a single connection', async () => {
+    const db = dummyKysely();
+    const app = await compile({ providers: [Accounts, { provide: 'db', useValue: db }] });
+    const call = (tx: unknown) =>
+      app
+        .get(Accounts)
+        .withdraw(tx)
+        .then(() => keysOf(app).free('a'));
+    expect(await db.connection().execute((connection) => connection.transaction().execute(call))).toBe(false);
+  });
+
   it('still reach a spy on its prototype', async () => {
     const db = dummyKysely();
     await (await compile({ providers: [{ provide: 'db', useValue: db }] })).init();
@@ -85,10 +97,12 @@ describe('the transactions of a library', () => {
       log,
     );
     const locks = app.get(LockService);
-    await db.transaction().execute(async () => {
-      await locks.withLock('a', () => undefined);
-      await expect(locks.withLock('a', { ignoreTransaction: true }, () => undefined)).rejects.toThrow('Locked');
-    });
+    const commit = new Gate();
+    const committed = db.transaction().execute(() => locks.withLock('a', () => undefined).then(() => commit.pass()));
+    await commit.reached;
+    await expect(locks.withLock('a', () => undefined)).rejects.toThrow('Locked');
+    commit.open();
+    await committed;
     expect(log.warnings).toContainEqual(expect.stringMatching(/^"a".*until its commit.*ignoreTransaction: true/));
   });
 });

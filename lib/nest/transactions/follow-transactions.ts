@@ -1,10 +1,10 @@
 // No library reports the end of the transaction that the current async context is in. So the public methods that begin
 // one are wrapped, on the application's own instance.
 import type { DiscoveryService } from '@nestjs/core';
-import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
+import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { isThenable } from '../../utils/thenable.js';
-import { noteBegin } from './isolation.js';
+import { expectBegin } from './isolation.js';
 import {
   call,
   fieldOf,
@@ -19,7 +19,7 @@ import {
   unlessItThrows,
   type Members,
 } from './library-objects.js';
-import { derive, wrap, type Args, type Around } from './method-wrappers.js';
+import { derive, withCallback, wrap, type Args, type Around } from './method-wrappers.js';
 
 /** Follows the transactions of each library that is a provider, or a field of one, as soon as Nest has created it. */
 export function followProviders(discovery: DiscoveryService): void {
@@ -64,30 +64,35 @@ function followNestjsCls(host: Members): void {
 
 /** `dataSource.transaction()` and typeorm-transactional both call the method of the manager. */
 function followTypeorm(source: Members): void {
-  const begin = begins(() => isolationLevelIn([source['options']]));
-  wrap(source['manager'], ['transaction'], begin);
+  // TypeORM 0.3, whose drivers lack this list, ignores the option.
+  const hasDefault = () => (source['driver'] as Members)['supportedIsolationLevels'] !== undefined;
+  const begin = begins(() => (hasDefault() ? isolationLevelIn([source['options']]) : undefined));
+  const followManager = (manager: unknown): void => wrap(manager, ['transaction'], begin);
+  followManager(source['manager']);
+  derive(source, ['createEntityManager'], followManager);
   derive(source, ['createQueryRunner'], (runner) => wrap(runner, ['startTransaction'], begin));
 }
 
 function followSequelize(sequelize: Members): void {
   const begin = begins(() => isolationLevelIn([sequelize['options']]));
-  wrap(sequelize, ['transaction'], unlessSavepoint('transaction', begin));
+  wrap(sequelize, ['transaction'], begin);
 }
 
+/** Each extended client inherits the wrapper, and so does the client of a transaction. */
 function followPrisma(client: Members): void {
-  const begin = begins(() =>
-    isolationLevelIn([(client['_engineConfig'] as Members | undefined)?.['transactionOptions']]),
-  );
-  // Each extended client inherits the wrapper. So does that of a transaction, which begins a savepoint.
-  wrap(client['_originalClient'], ['$transaction'], (method, args, self) =>
-    self !== client && isOpenTransaction(self) ? method(args) : begin(method, args, self),
-  );
+  const config = client['_engineConfig'] as Members | undefined;
+  const begin = begins(() => isolationLevelIn([config?.['transactionOptions']]));
+  wrap(client['_originalClient'], ['$transaction'], begin);
 }
 
 /** The forks of an `EntityManager` share its connection. */
 function followMikroOrm(em: Members): void {
-  wrap(call(em, 'getConnection'), ['transactional', 'begin'], unlessSavepoint('ctx', begins()));
+  wrap(call(em, 'getConnection'), ['transactional', 'begin'], begins());
 }
+
+const KYSELY_COPIES = 'withSchema withPlugin withoutPlugins withTables $extendTables $pickTables $omitTables'.split(
+  ' ',
+);
 
 function followKysely(db: unknown): void {
   const followBuilder = (builder: unknown, level?: unknown): void => {
@@ -97,7 +102,15 @@ function followKysely(db: unknown): void {
     derive(builder, ['setAccessMode'], (next) => followBuilder(next, level));
   };
   derive(db, ['transaction', 'startTransaction'], (builder) => followBuilder(builder));
-  derive(db, ['withSchema', 'withPlugin', 'withoutPlugins', 'withTables'], followKysely);
+  derive(db, KYSELY_COPIES, followKysely);
+  const onConnection: Around = (method, args) =>
+    method(
+      withCallback(args, (callback, [single]) => {
+        followKysely(single);
+        return callback();
+      }),
+    );
+  derive(db, ['connection'], (builder) => wrap(builder, ['execute'], onConnection));
 }
 
 /** For a connection of Mongoose, whose `transaction()` also starts a session, and for a `MongoClient`. */
@@ -105,7 +118,7 @@ function followMongodb(connection: unknown): void {
   const followSession = (session: unknown): void =>
     wrap(session, ['withTransaction'], (method, args) => runAsTransaction(method, args));
   derive(connection, ['startSession'], followSession);
-  derive(connection, ['useDb'], followMongodb);
+  derive(connection, ['useDb', 'getClient'], followMongodb);
 }
 
 /**
@@ -116,24 +129,20 @@ function followMongodb(connection: unknown): void {
  */
 function begins(defaultLevel?: () => unknown): Around {
   return (method, args, self) => {
+    const options = args.find(isObject);
+    // It is a savepoint, and so a part of that transaction. Sequelize and MikroORM name the transaction in an option.
+    if ([self, options?.['transaction'], options?.['ctx']].some(isOpenTransaction)) return method(args);
     const level = args.find((arg) => typeof arg === 'string') ?? isolationLevelIn(args) ?? defaultLevel?.();
-    if (args.some((arg) => typeof arg === 'function'))
-      return runAsTransaction(method, args, (transaction, [tx]) => noteBegin(transaction, tx, level));
-    const transaction = TransactionScope.current()?.transaction;
+    if (args.some((arg) => typeof arg === 'function')) return runAsTransaction(method, args, level);
+    const noteBegin = expectBegin(level);
     const begun = method(args);
-    if (transaction === undefined || !isThenable(begun)) return begun;
+    if (noteBegin === undefined || !isThenable(begun)) return begun;
     return begun.then((tx) => {
       // A QueryRunner is its own transaction.
-      noteBegin(transaction, tx ?? self, level);
+      noteBegin(tx ?? self);
       return tx;
     });
   };
-}
-
-/** A savepoint is a part of the transaction that its `option` names. */
-function unlessSavepoint(option: string, begin: Around): Around {
-  return (method, args, self) =>
-    args.some((arg) => isObject(arg) && arg[option]) ? method(args) : begin(method, args, self);
 }
 
 function isolationLevelIn(options: Args): unknown {
@@ -141,23 +150,14 @@ function isolationLevelIn(options: Args): unknown {
 }
 
 /** Calls a method that runs a callback among its arguments in a transaction. */
-function runAsTransaction(
-  method: (args: Args) => unknown,
-  args: Args,
-  onBegin?: (transaction: Transaction, given: Args) => void,
-): unknown {
-  return Transaction.run((transaction) =>
-    method(
-      args.map((arg) => {
-        if (typeof arg !== 'function') return arg;
-        // The Proxy keeps the name of the callback, which nestjs-cls logs.
-        return new Proxy(arg, {
-          apply(callback, self, given: Args) {
-            onBegin?.(transaction, given);
-            return transaction.runCallback(() => Reflect.apply(callback, self, given));
-          },
-        });
+function runAsTransaction(method: (args: Args) => unknown, args: Args, level?: unknown): unknown {
+  return Transaction.run((transaction) => {
+    const noteBegin = expectBegin(level);
+    return method(
+      withCallback(args, (callback, [tx]) => {
+        noteBegin?.(tx);
+        return transaction.runCallback(callback);
       }),
-    ),
-  );
+    );
+  });
 }

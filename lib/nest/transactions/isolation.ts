@@ -1,68 +1,69 @@
 // At REPEATABLE READ, a transaction keeps reading from the snapshot of its first read, which can be older than its
 // lock. No server tells whether there is one yet, so the level alone decides.
 import { within } from '../../core/deadline.js';
-import { enclosingTransactions, type Transaction } from '../../core/engine/transactions/transaction.js';
-import { transactionOf, type TransactionExecutor } from '../../sql/executor.js';
+import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
+import { transactionOf } from '../../sql/executor.js';
 import { readText } from '../../sql/results.js';
+import { CurrentRequest } from '../interceptors/current-request.js';
 import { isOpenTransaction, unlessItThrows } from './library-objects.js';
 
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;
 
-/** The query for a session's default level, and the level of a server with its stock configuration. */
-const DEFAULTS = {
-  postgres: { query: "SELECT current_setting('default_transaction_isolation') AS level", stock: 'read committed' },
-  // The variable of MariaDB before 11.1, and of MySQL before 5.7.20, has the second name.
+/** A query for the level that starts no snapshot, and the level of a server with its stock configuration. */
+const LEVELS = {
+  postgres: { query: 'SHOW transaction_isolation', stock: 'read committed' },
+  // It reports only the default of the session. Before MariaDB 11.1, the variable has the second name.
   mysql: {
     query: "SHOW SESSION VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation')",
     stock: 'repeatable read',
   },
 };
 
-interface Begin {
+/** An SQL transaction that has begun. */
+export interface Begin {
   readonly tx: unknown;
-  /** The level that the library has set. MySQL does not report that of a single transaction. */
-  readonly level: unknown;
-  isRepeatableRead?: Promise<boolean>;
+  /** The level that its library has set. Otherwise, the server is asked once. */
+  level?: unknown;
 }
 
-const begins = new WeakMap<Transaction, Begin>();
-/** The pools whose sessions have another default. A refusal is not cached, so that a new setting takes effect. */
-const safeOrigins = new WeakSet<object>();
+/** By the `Transaction` in which they have begun, or else by the `ExecutionContext` whose interceptor has. */
+const begins = new WeakMap<object, Begin>();
 
-/** Records how a library has begun a transaction. `keepLocks()` can have several, one after the other. */
-export function noteBegin(transaction: Transaction, tx: unknown, level: unknown): void {
-  if (!isOpenTransaction(begins.get(transaction)?.tx) && isOpenTransaction(tx)) begins.set(transaction, { tx, level });
+/** Returns a function that records the transaction which the running code is about to begin, if a lock can be in it. */
+export function expectBegin(level: unknown): ((tx: unknown) => void) | undefined {
+  const owner = TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
+  if (owner === undefined) return undefined;
+  // keepLocks() can have several, one after the other.
+  return (tx) => {
+    if (openBeginOf(owner) === undefined && isOpenTransaction(tx)) begins.set(owner, { tx, level });
+  };
 }
 
-/** Returns whether the innermost SQL transaction of the running code has `REPEATABLE READ`. */
-export function isInRepeatableRead(): boolean | Promise<boolean> {
-  const begin = enclosingTransactions()
-    .map((transaction) => begins.get(transaction))
-    .find((each) => isOpenTransaction(each?.tx));
+export function openBeginOf(owner: object): Begin | undefined {
+  const begin = begins.get(owner);
+  return isOpenTransaction(begin?.tx) ? begin : undefined;
+}
+
+/**
+ * Returns whether the innermost SQL transaction of the running code has `REPEATABLE READ`.
+ *
+ * @param fallback returns that transaction if no library has reported one in an enclosing callback
+ */
+export async function isInRepeatableRead(fallback: () => Promise<Begin | undefined>): Promise<boolean> {
+  const owner = enclosingTransactions().find((each) => each.isolationLevel ?? openBeginOf(each));
+  if (owner?.isolationLevel !== undefined) return isRepeatableRead(owner.isolationLevel);
+  const begin = owner ? openBeginOf(owner) : await fallback();
   // The library may be on a database that the package does not know.
   const session = begin && unlessItThrows(() => transactionOf(begin.tx, 'a lock'));
   if (begin === undefined || session === undefined || session.dialect === 'sqlite') return false;
-  if (begin.level) return isRepeatableRead(begin.level);
-  if (safeOrigins.has(session.origin)) return false;
-  return (begin.isRepeatableRead ??= isDefaultRepeatableRead(session, DEFAULTS[session.dialect]));
-}
-
-/** Asks in the transaction itself: its pool may have no other connection left. */
-async function isDefaultRepeatableRead(
-  session: TransactionExecutor,
-  { query, stock }: { readonly query: string; readonly stock: string },
-): Promise<boolean> {
-  try {
-    const [row] = (await within(session.query(query), QUERY_TIMEOUT_MS, 'the isolation level')) as [object];
+  const { query, stock } = LEVELS[session.dialect];
+  begin.level ??= within(session.query(query), QUERY_TIMEOUT_MS, 'the isolation level')
     // By position, because a hook of the application can rename the column.
-    if (isRepeatableRead(readText(Object.values(row).at(-1), 'level'))) return true;
-    safeOrigins.add(session.origin);
-    return false;
-  } catch {
+    .then((rows) => readText(Object.values((rows as [object])[0]).at(-1), 'level'))
     // PostgreSQL answers no query once a statement of the transaction has failed.
-    return isRepeatableRead(stock);
-  }
+    .catch(() => stock);
+  return isRepeatableRead(await begin.level);
 }
 
 /** Accepts the spelling of every library and server. */

@@ -44,6 +44,13 @@ export function derive(
   });
 }
 
+/** Returns the arguments with their callback wrapped. The Proxy keeps its name, which nestjs-cls logs. */
+export function withCallback(args: Args, around: (callback: () => unknown, given: Args) => unknown): Args {
+  const apply = (callback: Method, self: unknown, given: Args) =>
+    around(() => Reflect.apply(callback, self, given), given);
+  return args.map((arg) => (typeof arg === 'function' ? new Proxy(arg as Method, { apply }) : arg));
+}
+
 /** Bypasses the Proxy of Nest's `instrument` option, which would bind the method to its object. */
 function methodOf(target: object | null, name: string): Method | undefined {
   if (target === null) return undefined;

@@ -1,22 +1,35 @@
-// Refuses the calls whose lock or record a transaction would defeat.
+// Refuses the calls whose lock or record a transaction would defeat. Most calls are in none, and get no promise.
+import type { ExecutionContext } from '@nestjs/common';
 import { limitOf } from '../../core/engine/lock-request.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { executorOf } from '../../sql/executor.js';
-import { isInRepeatableRead } from './isolation.js';
+import { isInRepeatableRead, openBeginOf, type Begin } from './isolation.js';
 import { fieldOf, hasMembers, isMysqlConnection, isOpenTransaction, unlessItThrows } from './library-objects.js';
 
 /** The usual names of a transaction in an object of options, a request or a repository. */
-const FIELDS = ['transaction', 'session', 'manager', 'entityManager', 'queryRunner', 'em', 'tx', 'trx'];
+const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');
 
 /** `SERVER_STATUS_IN_TRANS` of MySQL's protocol. */
 const IN_TRANSACTION = 1;
 
 const UNRELATED = 'If the lock protects nothing that the transaction reads or writes, set ignoreTransaction: true';
 
-/** Most calls are in no transaction, and must not wait for a promise to learn that. */
-type Answer = boolean | Promise<boolean>;
+const OLD_SNAPSHOT =
+  "it was called in a transaction with REPEATABLE READ (MySQL's default), in which one earlier read hides the commit of " +
+  "the lock's previous holder. Begin that transaction with READ COMMITTED. If you have set that level where the module " +
+  `cannot see it, as with SET TRANSACTION, wrap the transaction in keepLocks(() => …, { isolationLevel: 'READ COMMITTED' }). ${UNRELATED}`;
+
+const UNFOLLOWED =
+  'an argument is an open transaction whose commit the module cannot see, so the lock would end before it. Wrap that ' +
+  'transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
+  `Or replace this lock with lockInTransaction(), in all code that uses its key. ${UNRELATED}`;
+
+const RECORD_IN_TRANSACTION =
+  'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +
+  'inside the call, or use onceInTransaction(), which starts without records. If a rollback does not undo the work, ' +
+  'as with a charge or an e-mail, set ignoreTransaction: true';
 
 interface LockUse {
   readonly keys: string | readonly string[];
@@ -24,60 +37,40 @@ interface LockUse {
   readonly callSite: string;
   /** The arguments of a locked method. */
   readonly args?: readonly unknown[];
+  /** Set for the lock of a handler, which outlasts its interceptors, and so a transaction that they commit. */
+  readonly handler?: ExecutionContext | undefined;
 }
 
-/**
- * Checks that a lock can protect the transaction of its call.
- *
- * @returns a promise if the database must be asked
- * @throws LockOptionsError if the lock would end before the commit, or the transaction could read an older snapshot
- */
+/** Rejects with `LockOptionsError` if the lock would end before the commit, or the snapshot can be older than it. */
 export function checkLock(runtime: LockRuntime, use: LockUse): Promise<void> | undefined {
-  const { keys, callSite, args = [] } = use;
+  const { keys, callSite, args = [], handler } = use;
   const isFollowed = TransactionScope.current() !== undefined;
-  const passed = isFollowed ? [] : transactionsIn(args);
-  if (!isFollowed && passed.length === 0) return undefined;
+  const intercepted = handler && openBeginOf(handler);
+  const passed = transactionsIn(args);
+  if (!isFollowed && intercepted === undefined && passed.length === 0) return undefined;
   const options = runtime.resolve(use.options, callSite);
   if (!options.enabled || options.ignoreTransaction || limitOf(options) > 1) return undefined;
   if (options.reentrant && [keys].flat().every((key) => runtime.engine.chain.current(key))) return undefined;
-  if (isFollowed) {
-    return refuseIf(
-      isInRepeatableRead(),
-      callSite,
-      "it was called in a transaction with REPEATABLE READ (MySQL's default), in which one earlier read hides the commit of " +
-        `the lock's previous holder. Begin that transaction with READ COMMITTED, or inside the lock. ${UNRELATED}`,
-    );
-  }
+  if (!isFollowed && handler === undefined) return refuseIf(firstOpen(passed), callSite, UNFOLLOWED);
   return refuseIf(
-    isAnyOpen(passed),
+    isInRepeatableRead(async () => intercepted ?? (await firstOpen(passed))),
     callSite,
-    'an argument is an open transaction whose commit the module cannot see, so the lock would end before it. Wrap that ' +
-      'transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
-      `Or replace this lock with lockInTransaction(), in all code that uses its key. ${UNRELATED}`,
+    OLD_SNAPSHOT,
   );
 }
 
 /**
- * Checks that no rollback can undo the work of an idempotent call. Only the application knows whether one would:
- * keeping the record could lose the work, and deleting it could repeat a charge.
- *
- * @returns a promise if the database must be asked
- * @throws LockOptionsError if the call is in a transaction
+ * Rejects with `LockOptionsError` if an idempotent call is in a transaction. Only the application knows whether a
+ * rollback undoes the work: keeping the record could lose it, and deleting the record could repeat a charge.
  */
 export function checkRecord(callSite: string, args: readonly unknown[] = []): Promise<void> | undefined {
-  return refuseIf(
-    enclosingTransactions().length > 0 || isAnyOpen(transactionsIn(args)),
-    callSite,
-    'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +
-      'inside the call, or use onceInTransaction(), which starts without records. If a rollback does not undo the work, ' +
-      'as with a charge or an e-mail, set ignoreTransaction: true',
-  );
+  if (enclosingTransactions().length > 0) return Promise.reject(optionError(callSite, RECORD_IN_TRANSACTION));
+  const passed = transactionsIn(args);
+  return passed.length === 0 ? undefined : refuseIf(firstOpen(passed), callSite, RECORD_IN_TRANSACTION);
 }
 
-function refuseIf(isUnsafe: Answer, callSite: string, problem: string): Promise<void> | undefined {
-  if (typeof isUnsafe !== 'boolean') return isUnsafe.then((answer) => refuseIf(answer, callSite, problem));
-  if (isUnsafe) throw optionError(callSite, problem);
-  return undefined;
+async function refuseIf(isUnsafe: Promise<unknown>, callSite: string, problem: string): Promise<void> {
+  if (await isUnsafe) throw optionError(callSite, problem);
 }
 
 /** Returns the open transactions among the arguments and their fields, and the connections that may be one. */
@@ -97,12 +90,11 @@ function transactionsIn(args: readonly unknown[]): object[] {
 }
 
 /** A connection of mysql2 does not keep its state, but each reply of the server has it. */
-function isAnyOpen(transactions: readonly object[]): Answer {
-  if (transactions.length === 0) return false;
-  if (!transactions.every(isMysqlConnection)) return true;
-  const isOpen = async (connection: object): Promise<boolean> => {
-    const reply = await unlessItThrows(() => executorOf(connection, 'a lock'))?.query('DO 0');
-    return isObject(reply) && (Number(reply['serverStatus']) & IN_TRANSACTION) !== 0;
-  };
-  return Promise.all(transactions.map(isOpen)).then((answers) => answers.includes(true));
+async function firstOpen(candidates: readonly object[]): Promise<Begin | undefined> {
+  for (const tx of candidates) {
+    if (!isMysqlConnection(tx)) return { tx };
+    const reply = await unlessItThrows(() => executorOf(tx, 'a lock'))?.query('DO 0');
+    if (isObject(reply) && (Number(reply['serverStatus']) & IN_TRANSACTION) !== 0) return { tx };
+  }
+  return undefined;
 }

@@ -197,10 +197,12 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     /a transaction of/,
     async () => {
       const { locks } = await startLocks();
-      await keepLocks(async () => {
-        await locks.withLock(KEY, () => undefined);
-        await failureOf(locks.withLock(KEY, { wait: 10, ignoreTransaction: true }, () => undefined));
-      });
+      const commit = new Gate();
+      const committed = keepLocks(() => locks.withLock(KEY, () => undefined).then(() => commit.pass()));
+      await commit.reached;
+      await failureOf(locks.withLock(KEY, { wait: 10 }, () => undefined));
+      commit.open();
+      await committed;
     },
   ],
   [

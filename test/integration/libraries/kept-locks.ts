@@ -1,10 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Injectable } from '@nestjs/common';
+import { Injectable, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { ExternalContextCreator } from '@nestjs/core';
 import { createObserveModule } from '@nestjs/observe';
 import type { TestingModule } from '@nestjs/testing';
 import * as mysqlCore from 'drizzle-orm/mysql-core';
 import * as pgCore from 'drizzle-orm/pg-core';
 import { randomUUID } from 'node:crypto';
+import { lastValueFrom, of } from 'rxjs';
 import type { Sequelize } from 'sequelize';
 import { DataSource } from 'typeorm';
 import { IdempotencyService } from '../../../lib/idempotency/index.js';
@@ -238,7 +240,18 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
         const checkout = (id: string, beforeCommit?: () => Promise<void>) =>
           library.transaction((tx, sql) => (queries.set(tx, sql), accounts.withdraw(tx, id).finally(beforeCommit)));
         await expect(checkout('a')).rejects.toThrow(UNFOLLOWED);
-        expect(await race(app, (id, beforeCommit) => keepLocks(() => checkout(id, beforeCommit)))).toEqual(ONCE);
+        await expect(library.transaction((client) => accounts.withdraw({ client }, 'a'))).rejects.toThrow(UNFOLLOWED);
+        // No read precedes the lock, so the claim is harmless.
+        const options = dialect === 'mysql' ? ({ isolationLevel: COMMITTED } as const) : {};
+        expect(await race(app, (id, beforeCommit) => keepLocks(() => checkout(id, beforeCommit), options))).toEqual(
+          ONCE,
+        );
+        const atRepeatableRead = () =>
+          library.transaction(async (tx, sql) => {
+            if (dialect === 'postgres') await sql('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ');
+            return accounts.withdraw(tx, 'a');
+          });
+        await expect(keepLocks(atRepeatableRead)).rejects.toThrow(OLD_SNAPSHOT);
         for (const idle of [library.db, ...library.notTransactions!])
           expect(await accounts.withdraw(idle, 'a')).toBe('paid');
       },
@@ -279,10 +292,75 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
       expect(await lockIn(configured)).toEqual(outcomeAt(stock));
       configured.setOptions({ isolationLevel: other } as object);
       expect(await lockIn(configured)).toEqual(outcomeAt(other));
+      expect(await lockIn(changed)).toEqual(outcomeAt(stock));
       await changed.query(
         `SET SESSION ${dialect === 'mysql' ? '' : 'CHARACTERISTICS AS '}TRANSACTION ISOLATION LEVEL ${other}`,
       );
       expect(await lockIn(changed)).toEqual(outcomeAt(other));
+    });
+
+    it('does not trust a default level that TypeORM ignores before version 1', async () => {
+      const { db } = await opened<DataSource>('TypeORM');
+      const app = await start(
+        ledgerOf(async () => []),
+        provide(db),
+      );
+      const level = dialect === 'mysql' ? COMMITTED : 'REPEATABLE READ';
+      // The driver of TypeORM 0.3 neither has this list, nor applies the option.
+      const supported: unknown = Reflect.get(db.driver, 'supportedIsolationLevels');
+      expect(supported).toContain(level);
+      Object.assign(db.driver, { supportedIsolationLevels: undefined });
+      const runner = db.createQueryRunner();
+      cleanUps.push(() => runner.release());
+      Object.assign(runner, { dataSource: Object.create(db, { options: { value: { ...db.options } } }) as unknown });
+      db.setOptions({ isolationLevel: level } as object);
+      const outcome = await runner.manager.transaction((tx) => app.get(Accounts).withdraw(tx, 'a')).catch(String);
+      expect(outcome).toEqual(dialect === 'mysql' ? expect.stringMatching(OLD_SNAPSHOT) : 'paid');
+    });
+
+    it.each(['createEntityManager()', 'a QueryRunner'])('lasts until the commit of the manager of %s', async (kind) => {
+      const { db } = await opened<DataSource>('TypeORM');
+      const app = await start(ledgerOf(ORMS['TypeORM']!.query), provide(db));
+      const checkout = (id: string, beforeCommit: () => Promise<void>) => {
+        const runner = kind === 'a QueryRunner' ? db.createQueryRunner() : undefined;
+        return (runner?.manager ?? db.createEntityManager())
+          .transaction(COMMITTED, (tx) => app.get(Accounts).withdraw(tx, id).finally(beforeCommit))
+          .finally(() => runner?.release());
+      };
+      expect(await race(app, checkout)).toEqual(ONCE);
+    });
+
+    it.each([
+      [COMMITTED, 'ran'],
+      ['REPEATABLE READ', expect.stringMatching(OLD_SNAPSHOT)],
+    ] as const)('of a handler sees that its interceptor has manually begun %s', async (level, outcome) => {
+      const { db } = await opened<DataSource>('TypeORM');
+      const interceptor: NestInterceptor = {
+        async intercept(_, next) {
+          const begun = await ORMS['TypeORM']!.begin!(db, level);
+          return of(await lastValueFrom(next.handle()).finally(() => begun.commit()));
+        },
+      };
+      @Injectable()
+      class Handlers {
+        @UseInterceptors(interceptor)
+        @DistributedLock('a')
+        async handle(): Promise<string> {
+          return 'ran';
+        }
+      }
+      const app = await start(
+        ledgerOf(async () => []),
+        { providers: [Handlers, ...provide(db).providers] },
+      );
+      const handlers = app.get(Handlers);
+      const handle = app
+        .get(ExternalContextCreator)
+        .create(handlers, Reflect.get(handlers, 'handle'), 'handle', undefined, undefined, undefined, undefined, {
+          filters: false,
+          interceptors: true,
+        });
+      expect(await (handle() as Promise<unknown>).catch(String)).toEqual(outcome);
     });
 
     it('follows the default level of Sequelize and Prisma', async () => {

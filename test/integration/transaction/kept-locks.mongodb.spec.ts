@@ -44,6 +44,7 @@ describe.each<[string, (body: Body) => Promise<string>]>([
   ['connection.transaction()', (body) => connection.transaction(body)],
   ['withTransaction()', (body) => inSession(connection.startSession(), (session) => session.withTransaction(body))],
   ['useDb()', (body) => connection.useDb('other').transaction(body)],
+  ['getClient()', (body) => connection.getClient().withSession((session) => session.withTransaction(body))],
   ['keepLocks()', (body) => keepLocks(() => manually(body))],
 ])('in a transaction of %s', (_, transaction) => {
   it.each([

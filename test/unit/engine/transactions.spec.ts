@@ -67,6 +67,7 @@ describe('a lock in a transaction', () => {
 
   it('is not handed off to a waiter of its process', async () => {
     transaction(20, () => work(1));
+    await fleet.clock.advance(0);
     const waiter = fleet.track(work(0));
     await fleet.clock.advance(100);
     expect(waiter.value?.from).toBe(21);
@@ -160,6 +161,7 @@ describe('a further call for a key that its transaction keeps', () => {
   it('runs at once, ahead of other waiters, with the same token and no request', async () => {
     const acquire = jest.spyOn(fleet.store, 'acquire');
     const calls = transaction(100, async () => [await work(10), await work(10, { wait: 0 })]);
+    await fleet.clock.advance(0);
     const other = fleet.track(work(0));
     await fleet.clock.advance(119);
     expect(acquire).toHaveBeenCalledTimes(1);
@@ -234,6 +236,12 @@ describe('a further call for a key that its transaction keeps', () => {
     expect(calls.value?.map(({ from }) => from)).toEqual([10, 10, 20]);
   });
 
+  it('does not wait for its own commit with ignoreTransaction, and does not free the key', async () => {
+    const second = transaction(1_000, () => work(10).then(() => work(10, { ignoreTransaction: true })));
+    expect(await nextHolder()).toBe(1_020);
+    expect(second.value?.from).toBe(10);
+  });
+
   it('does not shorten the lease of an earlier call', async () => {
     transaction(60_000, () => work(0).then(() => work(0, { ttl: 100 })));
     await fleet.clock.advance(40_000);
@@ -248,7 +256,7 @@ describe('a further call for a key that its transaction keeps', () => {
   });
 
   it("leaves no request in the store's queue", async () => {
-    transaction(100, () => Promise.all([work(10), work(10, { mode: 'shared' })]));
+    transaction(100, () => Promise.all([work(10), fleet.sleep(1).then(() => work(10, { mode: 'shared' }))]));
     await fleet.clock.advance(5);
     expect((await locks.inspect('a'))?.waiters).toBe(1);
     await fleet.clock.advance(10);
@@ -275,6 +283,7 @@ describe('a further call for a key that its transaction keeps', () => {
 
   it('has a smaller token than the next holder, also after a call with several keys', async () => {
     const calls = transaction(0, async () => [await work(1), await work(1, {}, ['a', 'b']), await work(1)]);
+    await fleet.clock.advance(0);
     const next = fleet.track(work(0));
     await fleet.clock.advance(10);
     const [first, second, third] = calls.value!.map(({ token }) => token);
@@ -368,6 +377,7 @@ describe('the contended event', () => {
     if (holder === 'another process') await fleet.occupy('a', 100);
     else if (holder === 'its process') fleet.track(work(100));
     else transaction(100, () => work(0));
+    await fleet.clock.advance(0);
     const call = () => work(0, { wait: 50 });
     fleet.track(inTransaction ? keepLocks(call) : call());
     await fleet.clock.advance(100);

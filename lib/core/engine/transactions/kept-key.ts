@@ -71,7 +71,8 @@ export class KeptKey {
     const earlier = this.#hold;
     this.#earlierLoss = this.fatalLoss;
     this.#isLossFatal ||= onLost === 'throw';
-    this.#setKeeper(keeper);
+    // A call that outlives the callback of an inner transaction must not take the key from it.
+    if (!this.#keeper?.isWithin(keeper)) this.#setKeeper(keeper);
     if (earlier?.checkHeld() && earlier.limitEnd >= hold.limitEnd) return;
     this.#hold = hold;
     hold.keep();

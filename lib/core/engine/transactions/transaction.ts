@@ -1,10 +1,8 @@
 import { AsyncContext } from '../../../utils/async-context.js';
 import { deferErrors } from '../../../utils/deferred-errors.js';
-import { show } from '../../../utils/show.js';
 import { isThenable } from '../../../utils/thenable.js';
 import type { Clock } from '../../contract/index.js';
 import { LockLostError } from '../../errors/index.js';
-import { optionError } from '../../options/index.js';
 import type { Hold } from '../holding/hold.js';
 import { limitOf, type LockCall } from '../lock-request.js';
 import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
@@ -62,6 +60,8 @@ export class Transaction implements Keeper {
   /** Shared with the outer transactions. */
   readonly keys: KeptKeys = this.outer?.transaction.keys ?? new KeptKeys();
   readonly kept = new Set<KeptKey>();
+  /** The level that the application has declared. */
+  isolationLevel: string | undefined;
 
   /**
    * Runs a transaction, and releases its locks before the caller continues.
@@ -99,7 +99,7 @@ export class Transaction implements Keeper {
 
   /** Keeps the keys of a call that starts. A permit or a reader's lock would block the transaction's later calls. */
   keep(holds: readonly Hold[], options: LockCall['options'], clock: Clock): void {
-    if (limitOf(options) > 1) return;
+    if (limitOf(options) > 1 || options.ignoreTransaction) return;
     for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options.onLost);
   }
 
@@ -126,24 +126,4 @@ export class Transaction implements Keeper {
     for (const key of kept) key.passTo(heir);
     return undefined;
   }
-}
-
-/**
- * Runs `transact`, and keeps the exclusive locks that are acquired in it until it has settled.
- *
- * The module does that by itself for the callback transactions of an ORM. Wrap this function around a transaction that
- * you begin and commit manually, such as that of a `QueryRunner`, from its `BEGIN` to its `COMMIT`. On MySQL and
- * MariaDB, begin it with `READ COMMITTED`.
- *
- * @returns the result of `transact`, after the release
- * @throws LockLostError if a lock with `onLost: 'throw'` was lost before `transact` returned
- */
-export async function keepLocks<T>(transact: () => T | PromiseLike<T>): Promise<T> {
-  if (typeof transact !== 'function') {
-    throw optionError(
-      'keepLocks()',
-      `the argument is ${show(transact)}, but must be a function that begins and ends the transaction`,
-    );
-  }
-  return (await Transaction.run((transaction) => transaction.runCallback(transact))) as T;
 }

@@ -84,13 +84,13 @@ async function call(context: Context, plan: Call, outer: TransactionRecord | und
   const { keys, options } = plan;
   const { host, locks } = process;
   const body = async (lock: Lock): Promise<void> => {
-    const transactions = options.ignoreTransaction ? [] : runningAround(outer);
+    const transactions = runningAround(outer);
     const name = `#${history.calls.length + 1}`;
     const token = lock.fencingToken;
     const record = { name, process: host.name, options, lock, token, startedAt: host.now(), transactions };
     for (const writer of history.calls.filter((earlier) => shareKey(earlier.lock, lock))) {
       const pending = uncommittedIn(writer);
-      const wasInside = !options.ignoreTransaction && allAround(outer).some((each) => each === pending);
+      const wasInside = allAround(outer).some((each) => each === pending);
       // A call with several keys may have borrowed one before the callback returned.
       const isInside = keys.length > 1 ? wasInside : transactions.some((each) => each === pending);
       if (pending !== undefined && !isInside) history.earlyStarts.push({ call: record, writer });
@@ -106,8 +106,7 @@ async function call(context: Context, plan: Call, outer: TransactionRecord | und
     if (!isLockError(error) || !REFUSALS.includes(error.code)) throw error;
     if (error.code === LockErrorCode.Shutdown && process.shutdownAt === Infinity) throw error;
     host.log(String(error));
-    if (isAlone && !options.ignoreTransaction && options.wait === undefined)
-      history.needlessRefusals.push(String(error));
+    if (isAlone && options.wait === undefined) history.needlessRefusals.push(String(error));
   }
 }
 

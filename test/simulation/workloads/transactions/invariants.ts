@@ -37,7 +37,8 @@ export const shareKey = (one: Pick<Lock, 'keys'>, other: Pick<Lock, 'keys'>): bo
 
 /** Returns the innermost transaction that has yet to commit what an exclusive call has written. */
 export function uncommittedIn({ options, transactions }: CallRecord): TransactionRecord | undefined {
-  return limitOf(options) === 1 ? transactions.find(({ state }) => state !== 'ended') : undefined;
+  if (limitOf(options) > 1 || options.ignoreTransaction) return undefined;
+  return transactions.find(({ state }) => state !== 'ended');
 }
 
 /** Checked after every step. */
