@@ -28,10 +28,6 @@ describe('the simulation', () => {
     expect(simulate('--seed', '5449')).toMatchObject({ status: 0 });
   });
 
-  it('leaves a key to an inner transaction that commits, when its background call starts late', () => {
-    expect(simulate('--workload', 'transactions', '--seed', '7204')).toMatchObject({ status: 0 });
-  });
-
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

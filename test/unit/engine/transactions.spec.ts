@@ -316,6 +316,22 @@ describe('an inner transaction', () => {
     expect(calls.value).toEqual([0, 110]);
   });
 
+  it('keeps its key until its commit, although its background call starts after its callback', async () => {
+    await fleet.occupy('b', 10);
+    const inner = () =>
+      Transaction.run(async (followed) => {
+        await followed.runCallback(async () => {
+          await work(0);
+          fleet.track(work(0, {}, ['a', 'b']));
+          await fleet.sleep(5);
+        });
+        await fleet.sleep(95);
+      });
+    const calls = transaction(0, () => Promise.all([inner(), fleet.sleep(20).then(() => work(0))]));
+    await fleet.clock.advance(100);
+    expect(calls.value?.[1].from).toBe(100);
+  });
+
   it('keeps its keys if it outlives the outer one', async () => {
     transaction(20, async () => {
       await work(0);

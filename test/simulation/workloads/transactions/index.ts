@@ -63,12 +63,13 @@ async function transact(context: Context, plan: Transaction, outer: TransactionR
       const isAlone = context.isAlone && step.length === 1 && !hasBackgroundCall(plan);
       await Promise.all(step.map((part) => run({ ...context, isAlone }, part, record)));
     }
+    record.state = 'committing';
+    record.returnedAt = host.now();
   };
   try {
     await FollowedTransaction.run(async (transaction) => {
       host.log('BEGIN');
       await transaction.runCallback(callback);
-      record.state = 'committing';
       await host.sleep(plan.commit);
       record.state = 'ended';
       host.log(plan.rollsBack ? 'ROLLBACK' : 'COMMIT');
@@ -90,10 +91,10 @@ async function call(context: Context, plan: Call, outer: TransactionRecord | und
     const record = { name, process: host.name, options, lock, token, startedAt: host.now(), transactions };
     for (const writer of history.calls.filter((earlier) => shareKey(earlier.lock, lock))) {
       const pending = uncommittedIn(writer);
-      const wasInside = allAround(outer).some((each) => each === pending);
-      // A call with several keys may have borrowed one before the callback returned.
-      const isInside = keys.length > 1 ? wasInside : transactions.some((each) => each === pending);
-      if (pending !== undefined && !isInside) history.earlyStarts.push({ call: record, writer });
+      if (pending === undefined || transactions.includes(pending)) continue;
+      // It may have borrowed the key before the callback returned: in the same instant, or before it had its others.
+      const hasBorrowed = allAround(outer).includes(pending) && (keys.length > 1 || pending.returnedAt === host.now());
+      if (!hasBorrowed) history.earlyStarts.push({ call: record, writer });
     }
     history.calls.push(record);
     host.log(`${name} holds ${lock.key} with ${JSON.stringify(options)}, in ${transactions.length} transactions`);

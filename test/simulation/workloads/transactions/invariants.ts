@@ -6,6 +6,8 @@ export interface TransactionRecord {
   readonly outer: TransactionRecord | undefined;
   /** The callback runs, or it has returned and the commit is in flight, or that has ended. */
   state: 'running' | 'committing' | 'ended';
+  /** The time at which the callback has returned. */
+  returnedAt?: number;
 }
 
 /** A call whose callback has started. */
