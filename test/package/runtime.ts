@@ -130,7 +130,7 @@ export function testTransactionsGuide(sandbox: Sandbox, nest: keyof typeof RUNNE
     writeFileSync(`${folder}/vitest.config.mjs`, 'export default { test: { globals: true } };');
     write('account.spec.js', block('vi.mock(').replaceAll('vi.', `${runner}.`));
 
-    const service = block('manager: EntityManager');
+    const service = block('withdraw(manager: EntityManager');
     write('account.service.js', service);
     await runSpec();
     write('account.service.js', service.replace(/await lockInTransaction.*/, ''));

@@ -89,7 +89,7 @@ describe('a lock in a transaction', () => {
   });
 
   it("ends with its callback if the module has ignoreTransaction, unless the call's option differs", async () => {
-    const ignoring = fakeLockService({ store: fleet.store, ignoreTransaction: true });
+    const ignoring = fakeLockService({ store: fleet.store, clock: fleet.clock, ignoreTransaction: true });
     await keepLocks(async () => {
       await ignoring.withLock('a', () => undefined);
       await ignoring.withLock('b', { ignoreTransaction: false }, () => undefined);
