@@ -120,10 +120,10 @@ export class Transaction implements Keeper {
   #end(): Promise<unknown> | undefined {
     this.isOpen = false;
     while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
-    const heir = this.outer?.transaction;
+    const parent = this.outer?.transaction;
     const kept = [...this.kept];
-    if (heir === undefined) return kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
-    for (const key of kept) key.passTo(heir);
+    if (parent === undefined) return kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
+    for (const key of kept) key.passTo(parent);
     return undefined;
   }
 }

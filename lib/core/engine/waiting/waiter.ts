@@ -262,7 +262,12 @@ export class Waiter implements Queued<Waiter>, Activity {
         if (ancestor && !this.request.handlesContention)
           return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
         const { holder, isKept, maxWaiters, retryIn } = refusal;
-        this.caller.emit('contended', () => ({ ...this.#about, waited, holder, transaction: this.#blame(isKept) }));
+        this.caller.emit('contended', () => ({
+          ...this.#about,
+          waited,
+          holder,
+          transaction: this.#whoseTransaction(isKept),
+        }));
         return new LockContendedError({ key: refusal.key ?? key, holder, waited, maxWaiters, retryIn });
       }
       case 'unavailable': {
@@ -275,7 +280,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   /** A store does not know whether a transaction keeps a key, but other processes run the same code as the caller. */
-  #blame(isKept: boolean | undefined): LockEvents['contended']['transaction'] {
+  #whoseTransaction(isKept: boolean | undefined): LockEvents['contended']['transaction'] {
     if (isKept !== undefined) return isKept ? 'holder' : undefined;
     return this.caller.transaction !== undefined && !this.isSingleAttempt ? 'caller' : undefined;
   }
