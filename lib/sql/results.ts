@@ -35,6 +35,9 @@ export const MYSQL_PLAIN = {
   infileStreamFactory: undefined,
 };
 
+/** The flags of `serverStatus`, which mysql2 exposes for every reply except a result set. */
+export const MYSQL_STATUS = { inTransaction: 1, autocommit: 2 } as const;
+
 // Depending on its configuration, a driver returns a big integer as a string, number or bigint, and a boolean as a
 // string or number. These readers accept every equivalent form. Any other value is an error, because it leaves the
 // state of the lock unknown.

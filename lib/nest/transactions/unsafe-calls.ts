@@ -5,14 +5,12 @@ import { enclosingTransactions, TransactionScope } from '../../core/engine/trans
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { executorOf } from '../../sql/executor.js';
+import { MYSQL_STATUS } from '../../sql/results.js';
 import { isInRepeatableRead, openBeginOf, type Begin } from './isolation.js';
 import { fieldOf, hasMembers, isMysqlConnection, isOpenTransaction, unlessItThrows } from './library-objects.js';
 
 /** The usual names of a transaction in an object of options, a request or a repository. */
 const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');
-
-/** `SERVER_STATUS_IN_TRANS` of MySQL's protocol. */
-const IN_TRANSACTION = 1;
 
 const UNRELATED = 'If the lock protects nothing that the transaction reads or writes, set ignoreTransaction: true';
 
@@ -94,7 +92,7 @@ async function firstOpen(candidates: readonly object[]): Promise<Begin | undefin
   for (const tx of candidates) {
     if (!isMysqlConnection(tx)) return { tx };
     const reply = await unlessItThrows(() => executorOf(tx, 'a lock'))?.query('DO 0');
-    if (isObject(reply) && (Number(reply['serverStatus']) & IN_TRANSACTION) !== 0) return { tx };
+    if (isObject(reply) && (Number(reply['serverStatus']) & MYSQL_STATUS.inTransaction) !== 0) return { tx };
   }
   return undefined;
 }

@@ -1,15 +1,12 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
-import { MYSQL_PLAIN, notUnderstood, readBigint, readNumber, readRows } from '../../../sql/results.js';
+import { MYSQL_PLAIN, MYSQL_STATUS, notUnderstood, readBigint, readNumber, readRows } from '../../../sql/results.js';
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../statement.js';
 import type { MysqlClient, MysqlReply } from './mysql-driver.js';
 import { isNotPrepared, isReadOnly, isSocketError, setOnOwnPool } from './mysql-errors.js';
 import { socketOf } from './mysql2-internals.js';
 
-// Server status flags. mysql2 exposes them for every reply except a result set.
-const IN_TRANSACTION = 1;
-const AUTOCOMMIT = 2;
 const QUERY = /^\s*(SELECT|SHOW)\b/;
 const PLAIN_TEXT = /^[\w.-]*$/;
 
@@ -59,7 +56,8 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
 
   // Without autocommit, a lease would never become visible to other processes.
   #requireAutocommit(serverStatus: number): void {
-    if ((serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT) return;
+    const { inTransaction, autocommit } = MYSQL_STATUS;
+    if ((serverStatus & (inTransaction | autocommit)) === autocommit) return;
     this.destroy();
     throw new LockStoreError(
       `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
