@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { importLibrary } from '../support/builds.mjs';
+import { importLibrary } from '../support/import-library.mjs';
 import { redlockUrls, sqliteDriver, zookeeperAddress } from './connections.mjs';
 
 const STORE_OPTIONS = {

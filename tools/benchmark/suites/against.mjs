@@ -1,10 +1,10 @@
 import { join } from 'node:path';
+import { buildCommit } from '../../shared/build-commit.mjs';
 import { ours } from '../contestants/index.mjs';
 import { contended, HOT_KEY } from '../scenarios/contended.mjs';
 import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
 import { heap } from '../scenarios/heap.mjs';
 import { requests } from '../scenarios/requests.mjs';
-import { buildCommit } from '../support/builds.mjs';
 import { number, times } from '../support/format.mjs';
 import { geomean, ratioOf } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';

@@ -1,9 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, symlinkSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { root } from '../../shared/root.mjs';
+import { root } from './root.mjs';
 
 /**
  * Builds a commit in a new folder. It uses the packages of the working tree, so that only the library differs. Unlike
@@ -15,11 +13,4 @@ export function buildCommit(commit, folder) {
   execFileSync('tar', ['-xf', '-'], { cwd: folder, input: archive });
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'junction');
   execFileSync(process.execPath, ['scripts/build.mjs'], { cwd: folder, stdio: 'inherit' });
-}
-
-/** Imports an entry point, such as `/redis`, from the library in `folder`. */
-export function importLibrary(subpath, folder = root) {
-  // A package resolves its own name through its exports, before it searches node_modules.
-  const file = createRequire(join(folder, 'package.json')).resolve(`nestjs-distributed-lock${subpath}`);
-  return import(pathToFileURL(file));
 }

@@ -1,0 +1,1 @@
+export function buildCommit(commit: string, folder: string): void;
