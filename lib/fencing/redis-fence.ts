@@ -17,7 +17,8 @@ export interface FencedKeyOptions {
 
 /**
  * A Redis key as one holder accesses it. Commands are given without the key, which becomes their first argument.
- * Replies are not transformed: `HGETALL` returns a flat array. Errors of the client pass through unchanged.
+ * Replies are not transformed: `HGETALL` returns a flat array. Errors of the client pass through unchanged. A command
+ * with more than 7,998 further arguments is refused with a `LockOptionsError`.
  */
 export interface FencedKey {
   /**
@@ -43,6 +44,9 @@ export interface FencedKey {
 }
 
 const CALL_SITE = 'fencedKey()';
+
+/** Lua's `unpack()` fails for a longer list. */
+const MAX_ARGUMENTS = 7_998;
 
 // If read() could write, it would accept a value that was computed from an unfenced read.
 const READ_COMMANDS = [
@@ -125,6 +129,13 @@ function checkCommand(operation: keyof FencedKey, command: unknown, args: readon
       CALL_SITE,
       `the command of read() is ${show(command)}, but must be one of ${READ_COMMANDS.join(', ')}. ` +
         "For another read, call read('EXISTS') first, then run it on the primary",
+    );
+  }
+  if (args.length > MAX_ARGUMENTS) {
+    throw optionError(
+      CALL_SITE,
+      `${command} has ${args.length} arguments, but can have at most ${MAX_ARGUMENTS}. Nothing was sent. ` +
+        `Pass them in several calls of ${operation}(). Each is fenced, but a later holder can take over between two of them`,
     );
   }
   for (const arg of args) {

@@ -524,6 +524,17 @@ if (hasServer('redis')) {
       await expect(key.write('SET', 1)).rejects.toMatchObject(refusal(/not read with/));
     });
 
+    it('runs a command with 7,998 arguments, and refuses a longer one by name', async () => {
+      const key = fencedKey(redis, OLD, 'list');
+      const items = Array.from({ length: 7_998 }, (_, index) => index);
+      await key.read('LLEN');
+      expect(await key.write('RPUSH', ...items)).toBe(7_998);
+      await expect(key.write('RPUSH', ...items, 'last')).rejects.toMatchObject({
+        code: 'LOCK_OPTIONS',
+        message: expect.stringContaining('RPUSH has 7999 arguments, but can have at most 7998'),
+      });
+    });
+
     it('retains the token for a day by default', async () => {
       await fencedKey(redis, OLD, 'balance').read('GET');
       expect(Math.round((await redis.ttl('{balance}::fencing-token')) / 3_600)).toBe(24);
