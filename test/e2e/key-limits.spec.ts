@@ -16,9 +16,7 @@ import {
   OnOneInstance,
   WithoutOverlapping,
 } from '../../lib/index.js';
-import { provideIdempotencyStore } from '../../lib/integrations/nestjs-idempotency/index.js';
 import { lockStoreOf } from '../../lib/integrations/nestjs-locks/index.js';
-import type { RecordStore } from '../../lib/stores/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { sqliteSchema } from '../../lib/stores/sql/sqlite/index.js';
 import { testLocks } from '../../lib/testing/index.js';
@@ -65,15 +63,6 @@ class Service {
   async job(): Promise<void> {}
 }
 
-/** The part of `IdempotencyStorage` from `@nestjs/idempotency` that the adapter uses. */
-class IdempotencyStorage {
-  source!: RecordStore;
-
-  registerSource(source: RecordStore): void {
-    this.source = source;
-  }
-}
-
 async function compile(metadata: ModuleMetadata, log = new ErrorLog()) {
   work.mockClear();
   const imports = [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })];
@@ -83,9 +72,7 @@ async function compile(metadata: ModuleMetadata, log = new ErrorLog()) {
 }
 
 async function start() {
-  const app = await compile({
-    providers: [Service, IdempotencyStorage, provideIdempotencyStore(IdempotencyStorage, memoryRecords())],
-  });
+  const app = await compile({ providers: [Service] });
   cleanUps.push(() => app.close());
   await app.init();
   const service = app.get(Service);
@@ -95,7 +82,6 @@ async function start() {
     named: (key: string) => Object.assign(service, { name: key.slice(1) }),
     locks: app.get(LockService),
     idempotency: app.get(IdempotencyService),
-    records: app.get(IdempotencyStorage).source,
   };
 }
 
@@ -142,7 +128,6 @@ const ENTRY_POINTS = Object.entries<(key: string, app: Application) => unknown>(
   'a key function of @Idempotent()': (key, { service }) => service.idempotentFunction(key),
   'the name of an operation': (key, { named }) => named(key).idempotentName(),
   'onceInTransaction()': (key) => onceInTransaction(openTransaction(), key, work),
-  'the adapter for @nestjs/idempotency': (key, { records }) => records.acquire(key, 'owner', 'fingerprint', 1_000),
   'the adapter for @nestjs/locks': (key) => {
     const store = lockStoreOf(memoryStore());
     cleanUps.push(() => store.close());

@@ -1,9 +1,10 @@
+import { createHash } from 'node:crypto';
 import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
 import { NamedStore } from '../../core/engine/backend/named-store.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/backend/open-stores.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
-import { checkLength } from '../../core/keys/index.js';
+import { MAX_KEY_LENGTH } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 import { startupLog } from '../../nest/event-reporting.js';
 
@@ -35,7 +36,7 @@ export function provideIdempotencyStore(
     useFactory: async (registry: RecordSourceRegistry) => {
       const logger = new Logger('IdempotencyStore');
       const backend = new NamedStore('default', records, (warning) => logger.warn(warning));
-      registry.registerSource(nonReentrant(backend.store, outageReporter(logger)));
+      registry.registerSource(withAnyKey(nonReentrant(backend.store, outageReporter(logger))));
       try {
         await openStores([backend], { timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(logger) }, systemClock);
       } catch (error) {
@@ -46,6 +47,27 @@ export function provideIdempotencyStore(
       return { onApplicationShutdown: () => backend.close() };
     },
   };
+}
+
+/** Adapts the keys: `@nestjs/idempotency` may pass any string. */
+function withAnyKey(records: RecordStore): RecordStore {
+  return {
+    ...records,
+    acquire: (key, ...rest) => records.acquire(recordName(key), ...rest),
+    extend: (key, ...rest) => records.extend(recordName(key), ...rest),
+    complete: (key, ...rest) => records.complete(recordName(key), ...rest),
+    release: (key, ...rest) => records.release(recordName(key), ...rest),
+  };
+}
+
+/**
+ * Returns the key itself, or its start and its hash if it is too long or has no UTF-8 form. Such a name is longer than
+ * any key that names its own record, so the two kinds cannot collide.
+ */
+function recordName(key: string): string {
+  if (key.length <= MAX_KEY_LENGTH && key.isWellFormed()) return key;
+  const start = key.slice(0, MAX_KEY_LENGTH).toWellFormed().padEnd(MAX_KEY_LENGTH);
+  return start + createHash('sha256').update(key, 'utf16le').digest('hex');
 }
 
 /**
@@ -62,7 +84,6 @@ function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordS
     open: () => records.open(),
     close: () => records.close(),
     async acquire(key, owner, fingerprint, lockTtl) {
-      checkLength(key, 'the key', 'acquire()');
       const id = idOf(key, owner);
       if (requested.has(id)) {
         // Only the store knows whether the lease has expired, and it reveals that only to a different owner.
