@@ -180,8 +180,8 @@ describe.each(available)('%s as a store of @nestjs/locks', (_, start) => {
   });
 
   it('compares keys exactly, and accepts long keys and a ttl of a month', async () => {
-    const base = key();
-    const names = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', '🔑', '漢'.repeat(400)].map(
+    const [base, long] = [key(), '漢'.repeat(1_500)];
+    const names = ['k', 'K', 'k ', ' k', 'é', 'e\u0301', '__proto__', 'k\t', '🔑', `${long}x`, `${long}y`].map(
       (name) => `${base}${name}`,
     );
     const results = await Promise.all(names.map((name) => stores[0].acquire(name, 'one', MONTH)));
