@@ -96,6 +96,50 @@ describe('the data in etcd', () => {
   }, 60_000);
 });
 
+async function listed(store: EtcdLockStore): Promise<string[]> {
+  return (await store.list!({ prefix: '', limit: 100 })).map((each) => each.key).sort();
+}
+
+describe('a prefix', () => {
+  it.each(['café', '锁/🔑'])('such as %s lists, wakes, guards and force-releases like any other', async (name) => {
+    const options = { prefix: `${prefix}/${name}` };
+    const [store, other] = [await open(options), await open(options)];
+    const keys = Array.from({ length: 20 }, (_, index) => `ключ:${index}`).sort();
+    for (const each of keys) await take(store, each);
+    expect(await listed(other)).toEqual(keys);
+    const hold = await take(store, key);
+    const [clause] = store.guardTxn({ keys: [key], fencingToken: hold.fence! << 10n, throwIfLost: () => undefined });
+    expect((await admin.if(...clause).commit()).succeeded).toBe(true);
+    const { waiting } = await queue(other);
+    expect(await other.inspect(key)).toMatchObject({ owner: hold.owner, waiters: 1 });
+    expect(await other.forceRelease(key)).toBe(true);
+    expect(await (await granted(waiting)).release()).toBe(true);
+  });
+
+  it.each(['billing', '0', 'sessions', 'b'.repeat(64)])('shares nothing with the prefix %s below it', async (name) => {
+    const [outer, inner] = [await open(), await open({ prefix: `${prefix}/${name}` })];
+    const keys = Array.from({ length: 20 }, (_, index) => `outer:${index}`).sort();
+    for (const each of keys) await take(outer, each);
+    await take(inner, 'inner');
+    await take(inner, keys[0]!);
+    expect(await listed(outer)).toEqual(keys);
+    expect(await listed(inner)).toEqual(['inner', keys[0]]);
+  });
+
+  it('is listed past whole pages of other data', async () => {
+    const store = await open();
+    await take(store, key);
+    for (let batch = 0; batch < 11; batch += 1) {
+      const puts = Array.from({ length: 100 }, (_, index) => admin.put(`${prefix}/0-${batch}-${index}`).value(''));
+      await admin
+        .if(prefix, 'Create', '==', 0)
+        .then(...puts)
+        .commit();
+    }
+    expect(await listed(store)).toEqual([key]);
+  });
+});
+
 describe('waiting', () => {
   it('wakes one process per release, and none when an unrelated waiter gives up', async () => {
     const holder = await open();

@@ -173,12 +173,14 @@ class EtcdHolders {
       const { reply } = await this.requests.txn({ success: [{ request_range: page }] });
       const entries = foundAll(reply, 0);
       for (const { key: name, value } of entries) {
-        const queue = this.names.queueOf(name);
         // The entries of a queue are adjacent, so this skips the rest of a queue that was already listed.
-        if (queue.start.compare(from) < 0) continue;
-        from = queue.end;
+        if (name.compare(from) < 0) continue;
+        from = Buffer.concat([name, Buffer.of(0)]);
+        const queue = this.names.queueOf(name);
         const { key } = parseEntryValue(value);
-        if (key === undefined || !isListed(key, request)) continue;
+        if (queue === undefined || key === undefined) continue;
+        from = queue.end;
+        if (!isListed(key, request)) continue;
         const seen = await this.inspect(queue);
         if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) return listed;

@@ -24,12 +24,16 @@ export class EtcdNames {
     return rangeOf(this.#folder(key));
   }
 
-  /** Returns the range of the queue that contains an entry. */
-  queueOf(name: Buffer): KeyRange {
-    return rangeOf(String(name).slice(0, name.lastIndexOf('/') + 1));
+  /** Returns the queue of a name in {@link all}, or `undefined` if it is no entry of this prefix. */
+  queueOf(name: Buffer): KeyRange | undefined {
+    const [, hash] = /^\/([0-9a-f]{64})\/[^/]*$/.exec(String(name).slice(this.prefix.length)) ?? [];
+    return hash === undefined ? undefined : rangeOf(`${this.prefix}/${hash}/`);
   }
 
-  /** The range of all queues. Hexadecimal hashes sort before `sessions`, so session markers are excluded. */
+  /**
+   * The range of all queues. Hexadecimal hashes sort before `sessions`, so session markers are excluded. A longer
+   * prefix, such as `app/billing` below `app`, can lie within it.
+   */
   get all(): KeyRange {
     return { start: Buffer.from(`${this.prefix}/0`), end: Buffer.from(`${this.prefix}/g`) };
   }
