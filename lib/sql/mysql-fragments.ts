@@ -56,8 +56,11 @@ export function deleteUnlocked(table: string, primaryKey: string, condition: str
     ) AS unlocked STRAIGHT_JOIN ${table} FORCE INDEX (PRIMARY) ON ${table}.${primaryKey} = unlocked.${primaryKey}`;
 }
 
-/** Returns an SQL expression that decodes bytes as UTF-8 and truncates them to `length` characters. */
-export const text = (value: string, length = 16_000_000): string => `LEFT(CONVERT(${value} USING utf8mb4), ${length})`;
+/** Returns an SQL expression that decodes bytes as UTF-8. */
+export const text = (value: string): string => `CONVERT(${value} USING utf8mb4)`;
+
+/** The size of a `MEDIUMTEXT` column. Outside strict mode, the server cuts a longer value without an error. */
+export const MEDIUMTEXT_BYTES = 2 ** 24 - 1;
 
 /** Returns one `?` placeholder per value, separated by commas. */
 export const placeholders = (values: readonly unknown[]): string => values.map(() => '?').join(', ');

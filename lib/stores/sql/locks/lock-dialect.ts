@@ -109,6 +109,8 @@ export interface LockDialect {
   readonly statements: LockStatements;
   /** Absent where the server cannot keep one blocked key from holding up a batch. */
   readonly batches?: LockBatches;
+  /** The size of the column `holders`, if the server may cut a longer value. */
+  readonly maxHoldersBytes?: number;
   /** Returns the fencing token of a granted acquisition, or `undefined` for a refused one. */
   readFence(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */

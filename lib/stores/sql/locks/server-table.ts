@@ -1,4 +1,5 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
@@ -163,8 +164,10 @@ export class ServerTable implements LockTable {
   }
 
   async replace({ before, next, holders, tokens }: Swap, priority: Priority): Promise<bigint | undefined> {
-    const { acquirePastQueue, replace } = this.#dialect.statements;
-    const statement = before === undefined ? acquirePastQueue : replace;
+    const { statements, maxHoldersBytes = Infinity } = this.#dialect;
+    if (Buffer.byteLength(holders ?? '') > maxHoldersBytes)
+      throw new LockStoreError(`"${next.key}" has too many holders: their list would exceed ${maxHoldersBytes} bytes`);
+    const statement = before === undefined ? statements.acquirePastQueue : statements.replace;
     const params = parameters(statement, { ...hashedAcquisition(next), before, holders: holders ?? null, tokens });
     return this.#dialect.readFence(await this.#writeRow(next.key, priority, (run) => run(statement.text, params)));
   }

@@ -2,6 +2,7 @@ import {
   CLOCK,
   deleteUnlocked,
   EPOCH,
+  MEDIUMTEXT_BYTES,
   milliseconds,
   NOW,
   ON_PRIMARY,
@@ -22,7 +23,7 @@ const later = (milliseconds: string): string => `${NOW} + INTERVAL ${millisecond
 
 const sql = (source: string): Statement => statement('question', source);
 
-const LABEL = text('@label', 255);
+const LABEL = `LEFT(${text('@label')}, 255)`;
 
 interface Batch {
   readonly renewed: readonly HashedLease[];
@@ -33,6 +34,7 @@ interface Batch {
 /** The lock table on MySQL and MariaDB. */
 export class MysqlDialect implements LockDialect {
   readonly statements: LockStatements;
+  readonly maxHoldersBytes = MEDIUMTEXT_BYTES;
 
   /** @param prepared receives the statements that connections should prepare */
   constructor(
@@ -230,7 +232,7 @@ function acquire({ lock }: LockTables, inTurn: string, holders = 'NULL'): Statem
   const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
   return sql(`
     INSERT INTO ${lock} (id, fence, lock_key, label, holders, owner, acquired_at, expires_at) VALUES
-      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key', 1_000)}, '', NULL, '', ${NOW}, ${EPOCH}),
+      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, '', ${NOW}, ${EPOCH}),
       (@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${holders}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
     ON DUPLICATE KEY UPDATE
       fence = GREATEST(fence, IF(

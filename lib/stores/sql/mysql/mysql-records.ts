@@ -46,7 +46,7 @@ function recordStatements(table: string): RecordStatements {
     ),
     take: sql(`
       INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
-      VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key', 1_000)}, @owner, @fingerprint, NULL, ${LATER})
+      VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key')}, @owner, @fingerprint, NULL, ${LATER})
       ON DUPLICATE KEY UPDATE ${[key, ...renewed].join(', ')}`),
     hasTaken: ({ insertId }: SqlResult) => insertId === 0n,
     complete: sql(
