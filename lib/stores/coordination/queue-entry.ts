@@ -40,12 +40,22 @@ export function parseEntryValue(value: Buffer | undefined): {
   readonly label?: string | undefined;
   readonly key?: string | undefined;
 } {
+  const { owner, label, key } = fieldsOf(value);
+  return { owner: text(owner), label: text(label), key: text(key) };
+}
+
+/** Returns the fields of an entry's value, or none if it is not JSON. */
+export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unknown>> {
   try {
-    const { owner, label, key } = Object(JSON.parse(String(value))) as Record<string, unknown>;
-    return { owner: text(owner), label: text(label), key: text(key) };
+    return Object(JSON.parse(String(value))) as Record<string, unknown>;
   } catch {
     return {};
   }
+}
+
+/** Whether the fields are exactly the named strings. Any other field may restrict who can share the key. */
+export function hasExactly(fields: Readonly<Record<string, unknown>>, names: readonly string[]): boolean {
+  return Object.keys(fields).length === names.length && names.every((name) => typeof fields[name] === 'string');
 }
 
 /** Returns the holder information that waiters are given about an entry. */

@@ -1,6 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
+import { modeOf, SHARED } from '../../../lib/core/contract/index.js';
 import { LockModule, LockService } from '../../../lib/index.js';
+import { EtcdNames } from '../../../lib/stores/coordination/etcd/etcd-names.js';
 import { type EtcdLockStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { failureOf } from '../../support/failure.js';
@@ -22,6 +24,7 @@ import {
   queue,
   granted,
   ownClient,
+  untilKeptAlive,
 } from './etcd-fixture.js';
 
 describe('the data in etcd', () => {
@@ -212,6 +215,52 @@ describe('when an entry is changed externally', () => {
     expect((await store.acquire(request(key))).acquired).toBe(false);
     expect(await store.forceRelease(key)).toBe(true);
     expect(await entries()).toEqual([]);
+  });
+});
+
+describe('an entry of a later release', () => {
+  const fields = `"key":"${key}","owner":"later","label":"web-9"`;
+  async function plant(name: string, value: string): Promise<string> {
+    const path = `${String(new EtcdNames(prefix).queue(key).start)}${name}`;
+    await admin.put(path).value(value).exec();
+    return path;
+  }
+
+  it.each([
+    ['another name', 'v2-7', `{${fields},"limit":0}`],
+    ['a deeper name', 'v2/7.0.0', `{${fields},"limit":0}`],
+    ['a value that is no JSON', '7.0.0', `v2{${fields},"limit":0}`],
+    ['an empty value', '7.0.0', ''],
+    ['a missing field', '7.0.0', `{"key":"${key}","limit":0}`],
+    ['an unknown field', '7.0.0', `{${fields},"weight":5,"limit":5}`],
+    ['a limit with a leading zero', '7.0.0', `{${fields},"limit":00}`],
+    ['an overflowing limit', '7.0.0', `{${fields},"limit":${'9'.repeat(400)}}`],
+    ['a negative limit', '7.0.0', `{${fields},"limit":-1}`],
+    ['a fractional limit', '7.0.0', `{${fields},"limit":5.5}`],
+    ['a limit that is no number', '7.0.0', `{${fields},"limit":"5"}`],
+  ])('with %s holds the key alone until it leaves', async (_, name, value) => {
+    const store = await open();
+    const path = await plant(name, value);
+    for (const limit of [1, 5, Infinity]) {
+      expect(await store.acquire(request(key, { mode: modeOf(limit) }))).toMatchObject({ acquired: false });
+    }
+    const { waiting } = await queue(store, { mode: SHARED });
+    expect(await store.inspect(key)).toMatchObject({ owner: expect.any(String), waiters: 1 });
+    expect(await listed(store)).toEqual([key]);
+    expect(await admin.delete().key(path)).toMatchObject({ deleted: '1' });
+    await granted(waiting);
+  });
+
+  it('keeps its place as a waiter, and outlasts the clean-up of a session', async () => {
+    const store = await open();
+    const hold = await take(store, key, { mode: SHARED, ttl: SHORT_TTL });
+    const path = await plant('0-v2', 'v2');
+    expect(await store.acquire(request(key, { mode: SHARED }))).toMatchObject({ acquired: false });
+    expect(await store.list!({ prefix: '', limit: 5 })).toMatchObject([{ key, owner: hold.owner, waiters: 1 }]);
+    await untilKeptAlive(hold);
+    await untilKeptAlive(hold);
+    await store.close();
+    expect((await entries()).map((entry) => String(entry.key))).toEqual([path]);
   });
 });
 

@@ -21,7 +21,7 @@ describe('names', () => {
   it('have values whose holder limit no key or label can forge', () => {
     const forged = '","limit":0}';
     const value = entryValue({ key: forged, owner: 'me', label: forged, mode: EXCLUSIVE });
-    expect(limitOf({ value: Buffer.from(value) })).toBe(1);
+    expect(limitOf({ key: Buffer.from(names.entry(forged, '77', 0, 0)), value: Buffer.from(value) })).toBe(1);
   });
 
   it('have values that yield an owner and a label, or nothing if malformed', () => {

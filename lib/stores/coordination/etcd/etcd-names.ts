@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
-import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
+import { fieldsOf, hasExactly, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
 export interface KeyRange {
@@ -66,8 +66,11 @@ export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait
   return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
 }
 
-export function limitOf({ value }: { readonly value: Buffer }): number {
-  // A regular expression avoids parsing the JSON of every entry, most of which have no limit.
-  const [, limit = '1'] = /,"limit":(\d+)\}$/.exec(value.toString('latin1')) ?? [];
-  return Number(limit) || Infinity;
+/** Returns an entry's holder limit. An entry that is not understood, such as one of a later release, is exclusive. */
+export function limitOf({ key: name, value }: { readonly key: Buffer; readonly value: Buffer }): number {
+  const { limit, ...fields } = fieldsOf(value);
+  if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 0) return 1;
+  const isUnderstood =
+    /\/[0-9a-f]{64}\/\d+\.\d+\.\d+$/.test(String(name)) && hasExactly(fields, ['key', 'owner', 'label']);
+  return isUnderstood ? limit || Infinity : 1;
 }
