@@ -59,6 +59,12 @@ export function deleteUnlocked(table: string, primaryKey: string, condition: str
 /** Returns an SQL expression that decodes bytes as UTF-8. */
 export const text = (value: string): string => `CONVERT(${value} USING utf8mb4)`;
 
+/**
+ * Returns an SQL expression for the UTF-8 bytes of a column. As text, the characters that the connection's character
+ * set lacks would arrive as `?`. `CAST()` would yield NULL for a value above `max_allowed_packet`.
+ */
+export const bytes = (column: string): string => `CONVERT(${column} USING binary)`;
+
 /** The size of a `MEDIUMTEXT` column. Outside strict mode, the server cuts a longer value without an error. */
 export const MEDIUMTEXT_BYTES = 2 ** 24 - 1;
 

@@ -9,6 +9,7 @@ import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { take } from '../../support/stores/requests.js';
 import { HOUR } from './sql-fixture.js';
+import { expectLocksOfAnyText, expectRecordsOfAnyText, TEXTS } from './sql-text.js';
 
 const PACKET = 64 * 2 ** 20;
 const server = await MysqlServer.start({ args: ['--sql-mode=', '--innodb-buffer-pool-size=128M'] });
@@ -35,6 +36,22 @@ async function once(key: string, result: string, charset = 'utf8mb4') {
   await tx.commit();
   return outcome;
 }
+
+describe.each(['latin1', 'utf8_general_ci', 'gbk', 'utf8mb4'])('a %s connection to a latin1 database', (charset) => {
+  const withCharset = { ...options, connection: { uri: server.url, charset } };
+
+  it('keeps locks with any key and label', async () => {
+    await expectLocksOfAnyText(await open(mysqlStore(withCharset)), await open(mysqlStore(withCharset)));
+  });
+
+  it('keeps records with any key and content', async () => {
+    await expectRecordsOfAnyText(await open(mysqlRecords(withCharset)));
+    for (const text of TEXTS) {
+      await once(text, text, charset);
+      expect(await once(text, 'again', charset)).toEqual({ first: false, result: text });
+    }
+  });
+});
 
 describe('a value above 16 MB', () => {
   const large = 'x'.repeat(17_000_000);

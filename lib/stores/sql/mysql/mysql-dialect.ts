@@ -1,4 +1,5 @@
 import {
+  bytes,
   CLOCK,
   deleteUnlocked,
   EPOCH,
@@ -24,6 +25,7 @@ const later = (milliseconds: string): string => `${NOW} + INTERVAL ${millisecond
 const sql = (source: string): Statement => statement('question', source);
 
 const LABEL = `LEFT(${text('@label')}, 255)`;
+const HOLDER = `held.owner, ${bytes('held.label')} AS label, ${bytes('held.holders')} AS holders`;
 
 interface Batch {
   readonly renewed: readonly HashedLease[];
@@ -123,7 +125,7 @@ function lockStatements(tables: LockTables): LockStatements {
   const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
   /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `
-      SELECT held.lock_key AS \`key\`, held.owner, held.label, held.holders, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
+      SELECT ${bytes('held.lock_key')} AS \`key\`, ${HOLDER}, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
         ) AS waiters
@@ -155,7 +157,7 @@ function lockStatements(tables: LockTables): LockStatements {
         owner = VALUES(owner), expires_at = VALUES(expires_at)`),
 
     readState: sql(`
-      SELECT ${CLOCK} DIV 1000 AS now, held.owner, held.label, held.holders, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
+      SELECT ${CLOCK} DIV 1000 AS now, ${HOLDER}, ${milliseconds(NOW, 'held.expires_at')} AS remaining, (
         SELECT COUNT(*) FROM ${waiter} AS queued
         WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${aheadOfOwn}
       ) AS ahead, (
@@ -166,7 +168,7 @@ function lockStatements(tables: LockTables): LockStatements {
       WHERE ${ON_PRIMARY}`),
 
     snapshot: sql(`
-      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, held.owner, held.label, held.holders,
+      SELECT 0 AS ticket, ${CLOCK} DIV 1000 AS now, ${HOLDER},
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, NULL AS holder_limit
       FROM (SELECT 1) AS one LEFT JOIN ${lock} AS held ON held.id = @id AND held.expires_at > ${NOW}
       WHERE ${ON_PRIMARY}

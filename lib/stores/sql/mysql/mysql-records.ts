@@ -1,5 +1,5 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
+import { bytes, deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
@@ -41,9 +41,9 @@ function recordStatements(table: string): RecordStatements {
   );
   const key = `lock_key = IF(expires_at <= ${NOW}, VALUES(lock_key), IF(LAST_INSERT_ID(1), lock_key, lock_key))`;
   return {
-    read: sql(
-      `SELECT owner, fingerprint, response FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`,
-    ),
+    read: sql(`
+      SELECT owner, ${bytes('fingerprint')} AS fingerprint, ${bytes('response')} AS response
+      FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
     take: sql(`
       INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
       VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key')}, @owner, @fingerprint, NULL, ${LATER})
