@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { type Client } from 'node-zookeeper-client';
-import type { LockStore } from '../../../lib/core/contract/index.js';
+import { modeOf, SHARED, type LockStore } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { type ZookeeperLockStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { keyNode } from '../../../lib/stores/coordination/zookeeper/zookeeper-names.js';
@@ -178,6 +178,83 @@ describe('the queue', () => {
       ),
     );
     expect(JSON.parse(data)).toEqual({ label: 'hôst:1', key: key.slice(0, 1_000) });
+  });
+});
+
+async function listed(store: LockStore): Promise<string[]> {
+  return (await store.list!({ prefix: '', limit: 100 })).map(({ key }) => key).sort();
+}
+
+test('a listing has exactly the keys of its root, which may be nested or not ASCII', async () => {
+  const chroot = `${newRoot()}-é`;
+  await create(chroot);
+  const roots = ['/café', '/café/锁', `/café/${'b'.repeat(43)}`];
+  const stores = [];
+  for (const root of roots) stores.push(await open({ connectionString: `${backend.directUrl}${chroot}`, root }));
+  for (const [index, store] of stores.entries()) for (const key of ['both', `ключ:${index}`]) await take(store, key);
+  for (const [index, store] of stores.entries()) expect(await listed(store)).toEqual(['both', `ключ:${index}`]);
+});
+
+describe('an entry of a later release', () => {
+  const owner = newOwner();
+  const value = '{"label":"web-9","key":"key"}';
+
+  test.each([
+    ['another name', `v2~${owner}-0000000000`, value],
+    ['no sequence number', 'v2', value],
+    ['a number that is no sequence number', 'v2-1800000000', value],
+    ['an unknown limit', `${owner}-w5-0000000000`, value],
+    ['a limit with a leading zero', `${owner}-00-0000000000`, value],
+    ['an overflowing limit', `${owner}-${'9'.repeat(400)}-0000000000`, value],
+    ['a value that is no JSON', `${owner}-0-0000000000`, 'v2'],
+    ['no value', `${owner}-0-0000000000`, undefined],
+    ['an unknown field', `${owner}-5-0000000000`, '{"label":"web-9","key":"key","weight":5}'],
+  ])('with %s holds the key alone until it leaves', async (_, name, data) => {
+    const root = newRoot();
+    const store = await open({ root });
+    const path = `${root}/${keyNode('key')}/${name}`;
+    await create(`${root}/${keyNode('key')}`);
+    await create(path, data);
+    for (const limit of [1, 5, Infinity]) {
+      expect(await store.acquire(request('key', { mode: modeOf(limit) }))).toMatchObject({ acquired: false });
+    }
+    const asked = request('key', { mode: SHARED, wait: true });
+    const waiting = store.acquire(asked);
+    await until(() => asked.statuses.length > 0);
+    expect(await store.inspect('key')).toMatchObject({ owner: expect.any(String), waiters: 1 });
+    expect(await listed(store)).toEqual(['key']);
+    await remove(path);
+    expect(await waiting).toMatchObject({ acquired: true });
+  });
+
+  test('keeps its place as a waiter: it blocks later entries, and not earlier ones', async () => {
+    const [root, key] = [newRoot(), newKey()];
+    const store = await open({ root });
+    const hold = await take(store, key);
+    const earlier = await queue(store, root, key);
+    await create(`${root}/${keyNode(key)}/v2`, 'v2');
+    await hold.release();
+    expect(await earlier.result).toMatchObject({ acquired: true });
+    expect(await store.forceRelease(key)).toBe(true);
+    expect(await store.acquire(request(key))).toMatchObject({ acquired: false });
+    expect(await store.inspect(key)).toMatchObject({ owner: 'v2', waiters: 0 });
+    await store.close();
+    expect(await entries(root, key)).toEqual(['v2']);
+  });
+
+  test('costs a shared lock one read of each entry of another process', async () => {
+    const [root, key] = [newRoot(), newKey()];
+    const own = await client();
+    const reads: string[] = [];
+    const getData = (path: string, watcher: unknown, done: unknown): void => {
+      if (!watcher) reads.push(path);
+      (own.getData as (...all: unknown[]) => void)(path, watcher, done);
+    };
+    const store = await open({ client: Object.create(own, { getData: { value: getData } }) as Client, root });
+    const other = await open({ root });
+    for (let count = 0; count < 3; count += 1) await take(other, key, { mode: modeOf(20) });
+    await Promise.all(Array.from({ length: 10 }, () => take(store, key, { mode: modeOf(20) })));
+    expect(reads).toHaveLength(3);
   });
 });
 

@@ -11,6 +11,7 @@ import { blockersOf, holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
 import { holderIn, parseEntryValue, type Entry } from '../queue-entry.js';
+import type { ZookeeperConnection } from './zookeeper-client.js';
 import { ZookeeperEntries, type EntryNode } from './zookeeper-entries.js';
 import { toLockError, unlessGone } from './zookeeper-errors.js';
 import { KeyNodes } from './zookeeper-key-nodes.js';
@@ -74,7 +75,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
         if (position.kind !== 'gone') return { entry, position };
       } else {
         const appended = await this.#entries.append(connection, request);
-        if (appended) return this.#entered(connection.requests, request, ...appended);
+        if (appended) return this.#entered(connection, request, ...appended);
       }
     }
     throw new LockStoreError(
@@ -88,7 +89,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return this.#sessions.reading(session, async (connection) => {
       const { requests } = connection;
       const [exists, queue] = await Promise.all([this.#entries.read(connection, node), requests.queue(node.parent)]);
-      return exists ? positionOf(requests, node, queue) : { kind: 'gone' };
+      return exists ? positionOf(requests, node, queue, await blockersIn(connection, node, queue)) : { kind: 'gone' };
     });
   }
 
@@ -110,18 +111,16 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.#sessions.reading(undefined, ({ requests }) => inspect(requests, this.#keyNodes.pathOf(key)));
+    return this.#sessions.reading(undefined, (connection) => inspect(connection, this.#keyNodes.pathOf(key)));
   }
 
   list(request: ListRequest): Promise<ListedKey[]> {
-    return this.#sessions.reading(undefined, async ({ requests }) => {
+    return this.#sessions.reading(undefined, async (connection) => {
       const listed: ListedKey[] = [];
-      for (const parent of await this.#keyNodes.all(requests)) {
-        const [first] = await requests.queue(parent);
-        const node = first && (await unlessGone(requests.data(`${parent}/${first.name}`)));
-        const { key } = parseEntryValue(node?.data);
+      for (const parent of await this.#keyNodes.all(connection.requests)) {
+        const key = await keyOf(connection.requests, parent);
         if (key === undefined || !isListed(key, request)) continue;
-        const seen = await inspect(requests, parent);
+        const seen = await inspect(connection, parent);
         if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) break;
       }
@@ -130,9 +129,10 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const { requests } = await this.#sessions.ready();
+    const connection = await this.#sessions.ready();
+    const { requests } = connection;
     const parent = this.#keyNodes.pathOf(key);
-    const holders = holdersOf(await requests.freshQueue(parent));
+    const holders = await holdersOf(connection, parent, await requests.freshQueue(parent));
     const removed = await Promise.all(holders.map(({ name }) => requests.remove(`${parent}/${name}`)));
     return removed.includes(true);
   }
@@ -143,33 +143,53 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
 
   /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
   async #entered(
-    requests: ZookeeperRequests,
+    connection: ZookeeperConnection,
     request: EntryRequest,
     entry: EntryNode,
     queue: readonly EntryName[],
   ): Promise<Entered> {
-    if (!request.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
+    const { requests } = connection;
+    const ahead = await blockersIn(connection, entry, queue);
+    if (!request.wait && ahead?.length !== 0) {
       const [holder] = await Promise.all([holderOf(requests, entry.parent, queue), this.leave(request.owner)]);
       return { entry: undefined, holder };
     }
-    return { entry, position: await positionOf(requests, entry, queue) };
+    return { entry, position: await positionOf(requests, entry, queue, ahead) };
   }
 }
 
 /** Returns the entries that hold the key. */
-function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
-  return queue.slice(0, holdersIn(queue.map(({ limit }) => limit)));
+async function holdersOf(
+  { limits }: ZookeeperConnection,
+  parent: string,
+  queue: readonly EntryName[],
+): Promise<readonly EntryName[]> {
+  const front = (entries: readonly EntryName[]): EntryName[] =>
+    entries.slice(0, holdersIn(entries.map(({ limit }) => limit)));
+  return front(await limits.confirm(parent, front(queue)));
+}
+
+/** Returns the names of the entries that block an entry, or `undefined` if it is not in the queue. */
+async function blockersIn(
+  { limits }: ZookeeperConnection,
+  { id, parent }: EntryNode,
+  queue: readonly EntryName[],
+): Promise<string[] | undefined> {
+  const index = queue.findIndex(({ name }) => name === id);
+  const limit = queue[index]?.limit;
+  if (limit === undefined) return undefined;
+  // `limit` entries ahead are enough to block this one, so earlier ones need not be confirmed.
+  const ahead = queue.slice(Math.max(0, index - limit), index);
+  return blockersOf(limit === 1 ? ahead : await limits.confirm(parent, ahead), limit).map(({ name }) => name);
 }
 
 async function positionOf(
   requests: ZookeeperRequests,
-  { id, parent }: EntryNode,
+  { parent }: EntryNode,
   queue: readonly EntryName[],
+  ahead: readonly string[] | undefined,
 ): Promise<QueuePosition> {
-  const index = queue.findIndex(({ name }) => name === id);
-  const own = queue[index];
-  if (own === undefined) return { kind: 'gone' };
-  const ahead = blockersOf(queue.slice(0, index), own.limit).map(({ name }) => name);
+  if (ahead === undefined) return { kind: 'gone' };
   if (ahead.length === 0) return { kind: 'first' };
   return { kind: 'behind', ahead, holder: await holderOf(requests, parent, queue) };
 }
@@ -184,10 +204,20 @@ async function holderOf(
   return holderIn(node?.data);
 }
 
-async function inspect(requests: ZookeeperRequests, parent: string): Promise<StoreInspection | undefined> {
+/** Returns the key of a queue, from the first entry that names it. */
+async function keyOf(requests: ZookeeperRequests, parent: string): Promise<string | undefined> {
+  for (const name of await requests.children(parent)) {
+    const { key } = parseEntryValue((await unlessGone(requests.data(`${parent}/${name}`)))?.data);
+    if (key !== undefined) return key;
+  }
+  return undefined;
+}
+
+async function inspect(connection: ZookeeperConnection, parent: string): Promise<StoreInspection | undefined> {
+  const { requests } = connection;
   for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
     const queue = await requests.freshQueue(parent);
-    const entries = holdersOf(queue);
+    const entries = await holdersOf(connection, parent, queue);
     const nodes = await Promise.all(entries.map(({ name }) => unlessGone(requests.data(`${parent}/${name}`))));
     const holders = nodes.flatMap((node, index): StoreHolder[] => {
       if (!node) return [];

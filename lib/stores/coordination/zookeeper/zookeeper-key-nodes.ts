@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, ZK } from './zookeeper-errors.js';
-import { keyNode } from './zookeeper-names.js';
+import { isKeyNode, keyNode } from './zookeeper-names.js';
 import { MODE, type ZookeeperRequests } from './zookeeper-requests.js';
 
 // The nodes of this many recently used keys are kept, so that they need not be recreated.
@@ -24,9 +24,9 @@ export class KeyNodes {
     return `${this.root}/${keyNode(key)}`;
   }
 
-  /** Returns the paths of all existing key nodes. */
+  /** Returns the paths of all existing key nodes. The root's other children, such as another root, are no queues. */
   async all(requests: ZookeeperRequests): Promise<string[]> {
-    return (await requests.children(this.root)).map((name) => `${this.root}/${name}`);
+    return (await requests.children(this.root)).filter(isKeyNode).map((name) => `${this.root}/${name}`);
   }
 
   /**

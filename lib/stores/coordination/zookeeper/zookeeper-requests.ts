@@ -4,7 +4,7 @@ import { show } from '../../../utils/show.js';
 import { creatingContainers, returningStats, withoutRetries, type Created } from './node-zookeeper-client-internals.js';
 import type { RawClient, Done, Stat } from './zookeeper-driver.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
-import { queueOf, type EntryName } from './zookeeper-names.js';
+import { parseEntryName, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 
 /** Node creation modes. The server deletes a container after its last child is deleted. */
@@ -51,10 +51,20 @@ export class ZookeeperRequests {
   }
 
   /**
-   * Reads the queue under a key's node. The server may lag behind the leader, but not behind what this client has seen.
+   * Reads the queue under a key's node, in arrival order. The server may lag behind the leader, but not behind what
+   * this client has seen.
    */
   async queue(parent: string): Promise<EntryName[]> {
-    return queueOf(await this.children(parent));
+    const entries = (await this.children(parent)).map(parseEntryName);
+    if (entries.every(hasSequence)) return entries.sort((a, b) => (a.sequence - b.sequence) | 0);
+    // The creation zxid orders any nodes, at the cost of a read for each.
+    const dated = await Promise.all(
+      entries.map(async (entry) => {
+        const node = await unlessGone(this.data(`${parent}/${entry.name}`));
+        return node ? [{ ...entry, czxid: node.stat.czxid }] : [];
+      }),
+    );
+    return dated.flat().sort((a, b) => a.czxid.compare(b.czxid));
   }
 
   async children(parent: string): Promise<string[]> {
@@ -118,6 +128,10 @@ export class ZookeeperRequests {
       { retryable: false },
     );
   }
+}
+
+function hasSequence(entry: EntryName): entry is EntryName & { readonly sequence: number } {
+  return entry.sequence !== undefined;
 }
 
 function isStat(value: unknown): value is Stat {
