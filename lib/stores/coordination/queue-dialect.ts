@@ -26,7 +26,7 @@ export type QueuePosition =
 
 export type Entered =
   | { readonly entry: Entry; readonly position: QueuePosition }
-  /** The key is held, and the request does not wait. */
+  /** The key is held, and the request does not wait or cannot join the queue yet. The engine polls for a waiter. */
   | { readonly entry: undefined; readonly holder: HolderInfo | undefined };
 
 /**

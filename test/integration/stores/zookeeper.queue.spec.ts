@@ -123,20 +123,6 @@ describe('the queue', () => {
     expect(`${root}/${keyNode(key)}/${own}`).not.toBe(planted);
   });
 
-  test('keeps its order when the sequence numbers wrap around', async () => {
-    const root = newRoot();
-    const key = newKey();
-    const store = await open({ root });
-    const parent = `${root}/${keyNode(key)}`;
-    await create(parent);
-    await create(`${parent}/${newOwner()}--2147483648`);
-    const first = `${newOwner()}-2147483647`;
-    await create(`${parent}/${first}`);
-    expect(await store.inspect(key)).toMatchObject({ owner: first.slice(0, 32), waiters: 1 });
-    expect(await store.forceRelease(key)).toBe(true);
-    expect(await entries(root, key)).toEqual([expect.stringMatching(/--2147483648$/)]);
-  });
-
   test('notifies a holder immediately when its entry is deleted manually', async () => {
     const root = newRoot();
     const key = newKey();

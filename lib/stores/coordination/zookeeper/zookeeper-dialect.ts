@@ -15,7 +15,7 @@ import type { ZookeeperConnection } from './zookeeper-client.js';
 import { ZookeeperEntries, type EntryNode } from './zookeeper-entries.js';
 import { toLockError, unlessGone } from './zookeeper-errors.js';
 import { KeyNodes } from './zookeeper-key-nodes.js';
-import type { EntryName } from './zookeeper-names.js';
+import { parseEntryName, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 import type { ZookeeperRequests } from './zookeeper-requests.js';
 import { ZookeeperSessions, type ZookeeperSession } from './zookeeper-sessions.js';
@@ -67,16 +67,25 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
 
   async enter(session: ZookeeperSession, request: EntryRequest): Promise<Entered> {
     const connection = await this.#sessions.ready(session);
+    const { requests } = connection;
+    const parent = this.#keyNodes.pathOf(request.key);
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts += 1) {
       request.signal.throwIfAborted();
-      const entry = await this.#entries.find(session, request);
-      if (entry) {
-        const position = await this.poll(session, request, entry);
-        if (position.kind !== 'gone') return { entry, position };
-      } else {
-        const appended = await this.#entries.append(connection, request);
-        if (appended) return this.#entered(connection, request, ...appended);
+      const found = await this.#entries.find(session, request);
+      if (!found && !(await this.#keyNodes.admits(parent, connection))) {
+        return { entry: undefined, holder: await holderOf(requests, parent, await requests.queue(parent)) };
       }
+      const [entry, queue] = found ? [found] : ((await this.#entries.append(connection, request)) ?? []);
+      if (!entry) continue;
+      if (parseEntryName(entry.id).sequence === undefined) {
+        // Such an entry must never hold the key: a process that orders the queue by its numbers could overtake it.
+        this.#keyNodes.exhausted(parent, entry.fence);
+        await this.leave(request.owner);
+        continue;
+      }
+      if (queue) return this.#entered(connection, request, entry, queue);
+      const position = await this.poll(session, request, entry);
+      if (position.kind !== 'gone') return { entry, position };
     }
     throw new LockStoreError(
       `zookeeper at ${this.address}: the lock's node was deleted during each of ${MAX_ATTEMPTS} attempts to create it`,

@@ -111,11 +111,11 @@ export class ZookeeperEntries implements SessionListener {
     }
     const { path, stat } = appended.value;
     const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
+    node.fence = stat.czxid.readBigInt64BE();
     state.node = node;
     // The state may have been removed while the request was in flight.
     this.#states.set(owner, state);
     if (listed.status === 'rejected') throw listed.reason;
-    node.fence = stat.czxid.readBigInt64BE();
     this.#watchLater(node);
     return [node, listed.value];
   }

@@ -7,6 +7,7 @@ export const ZK = {
   noNode: -101,
   noAuth: -102,
   nodeExists: -110,
+  notEmpty: -111,
   sessionExpired: -112,
   invalidAcl: -114,
   authFailed: -115,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
 import { LockStoreError } from '../../../core/errors/index.js';
 import type { ZookeeperConnection } from './zookeeper-client.js';
-import { codeOf, ZK } from './zookeeper-errors.js';
+import { codeOf, unlessGone, ZK } from './zookeeper-errors.js';
 import { isKeyNode, keyNode } from './zookeeper-names.js';
 import { MODE, type ZookeeperRequests } from './zookeeper-requests.js';
 
@@ -17,6 +17,8 @@ const MAX_KEPT_NODES = 1_000;
 export class KeyNodes {
   /** The nodes that are believed to exist, least recently used first. */
   readonly #known = new Set<string>();
+  /** The nodes whose sequence counter has run out, each with a zxid at which that was so. */
+  readonly #exhausted = new Map<string, bigint>();
 
   constructor(private readonly root: string) {}
 
@@ -54,6 +56,31 @@ export class KeyNodes {
     if (failure === undefined || codeOf(failure) === ZK.nodeExists) return;
     if (codeOf(failure) !== ZK.noNode) throw failure as Error;
     await this.#makeRoot(connection);
+  }
+
+  /** Records that the node had no sequence number left for the entry that was created at `zxid`. */
+  exhausted(path: string, zxid: bigint): void {
+    this.#exhausted.set(path, zxid);
+  }
+
+  /**
+   * Returns whether the node's queue may be joined. Only a new node has a new counter, so an exhausted one is deleted,
+   * which the server allows once its queue is empty. Until then, further entries would only keep it from emptying.
+   */
+  async admits(path: string, { requests }: ZookeeperConnection): Promise<boolean> {
+    const zxid = this.#exhausted.get(path);
+    if (zxid === undefined) return true;
+    const node = await unlessGone(requests.data(path));
+    try {
+      // A younger node is the replacement by another process.
+      if (node && node.stat.czxid.readBigInt64BE() < zxid) await requests.remove(path);
+    } catch (error) {
+      if (codeOf(error) === ZK.notEmpty) return false;
+      throw error;
+    }
+    this.#exhausted.delete(path);
+    this.#known.delete(path);
+    return true;
   }
 
   /** Marks a node as recently used, and deletes the least recently used one if there are too many. */

@@ -3,6 +3,13 @@ import type { EntryRequest } from '../queue-dialect.js';
 import { fieldsOf, hasExactly, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /**
+ * The first sequence number that gives an entry no place in its queue. The server's counter sticks at 2^31 - 1: it then
+ * repeats that number, and gives negative ones to concurrent requests.
+ * @see `PrepRequestProcessor.pRequest2TxnCreate()` and `DataTree.createNode()` in ZooKeeper
+ */
+const SEQUENCE_END = 2_147_000_000;
+
+/**
  * A parsed entry name: `OWNER-SEQUENCE`, or `OWNER-LIMIT-SEQUENCE` for a shared lock. The owner is part of the name, so
  * that the node can be found after a create whose reply was lost.
  *
@@ -36,9 +43,11 @@ export function isEntryValue(value: Buffer | undefined): boolean {
 }
 
 export function parseEntryName(name: string): EntryName {
-  const [, owner, limit = '1', sequence] = /^([0-9a-f]{32})-(?:(0|[1-9]\d{0,20})-)?(-?\d{9,10})$/.exec(name) ?? [];
+  const [, owner, limit = '1', digits] = /^([0-9a-f]{32})-(?:(0|[1-9]\d{0,20})-)?(-?\d{9,10})$/.exec(name) ?? [];
   if (owner === undefined) return { name, owner: name, limit: 1, sequence: undefined };
-  return { name, owner, limit: Number(limit) || Infinity, sequence: Number(sequence) };
+  const number = Number(digits);
+  const sequence = number >= 0 && number < SEQUENCE_END ? number : undefined;
+  return { name, owner, limit: Number(limit) || Infinity, sequence };
 }
 
 /** Returns the name prefix of a new entry. The server appends the sequence number. */

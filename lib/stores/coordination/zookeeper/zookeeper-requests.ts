@@ -56,7 +56,7 @@ export class ZookeeperRequests {
    */
   async queue(parent: string): Promise<EntryName[]> {
     const entries = (await this.children(parent)).map(parseEntryName);
-    if (entries.every(hasSequence)) return entries.sort((a, b) => (a.sequence - b.sequence) | 0);
+    if (entries.every(hasSequence)) return entries.sort((a, b) => a.sequence - b.sequence);
     // The creation zxid orders any nodes, at the cost of a read for each.
     const dated = await Promise.all(
       entries.map(async (entry) => {
