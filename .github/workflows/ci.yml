@@ -51,6 +51,9 @@ jobs:
           - { node: 24, project: package }
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The upgrade test builds earlier commits.
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}

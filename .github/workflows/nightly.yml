@@ -17,6 +17,9 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The upgrade test builds earlier commits.
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 24

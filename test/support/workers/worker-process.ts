@@ -44,12 +44,21 @@ export class WorkerProcess<Commands extends object = object> {
    * @param source the path of its TypeScript file, from the root of the project
    * @param config is passed as JSON, in `process.argv[2]`
    */
-  static async launch<Commands extends object>(
+  static launch<Commands extends object>(
     source: string,
+    config: unknown,
+    nodeOptions?: readonly string[],
+  ): Promise<WorkerProcess<Commands>> {
+    return WorkerProcess.launchProgram(compiled(source), config, nodeOptions);
+  }
+
+  /** Like {@link launch}, for a worker that is already compiled. */
+  static async launchProgram<Commands extends object>(
+    program: string,
     config: unknown,
     nodeOptions: readonly string[] = [],
   ): Promise<WorkerProcess<Commands>> {
-    const child = fork(compiled(source), [JSON.stringify(config)], {
+    const child = fork(program, [JSON.stringify(config)], {
       execArgv: ['--disable-warning=ExperimentalWarning', ...nodeOptions],
       env: { ...process.env, NODE_OPTIONS: '' },
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],

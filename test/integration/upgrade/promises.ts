@@ -1,0 +1,148 @@
+// What two releases that share a store owe each other. In each check, `first` writes and `second` reads.
+import { expect } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { AcquireOptions } from '../../../lib/index.js';
+import { until } from '../../support/time.js';
+import type { Instance } from './instance.worker.js';
+
+/** @param id is unique to the run of a check */
+export type Check = (first: Instance, second: Instance, id: string) => Promise<void>;
+
+const SHARED = { mode: 'shared' } as const;
+const PERMITS = { permits: 2 };
+/** Far below the poll interval of the stores that notify, and far above a stall of the machine. */
+const WAKE_UP_MS = 10_000;
+
+const isResult = expect.stringContaining('paidAt');
+
+const excludes =
+  (held: AcquireOptions, requested: AcquireOptions): Check =>
+  async (first, second, id) => {
+    expect(await first.acquire(id, held)).not.toBeNull();
+    expect(await second.acquire(id, requested)).toBeNull();
+    await first.release(id);
+    expect(await second.acquire(id, requested)).not.toBeNull();
+  };
+
+const wakes =
+  (held: AcquireOptions, requested: AcquireOptions): Check =>
+  async (first, second, id) => {
+    await first.acquire(id, held);
+    const waiting = second.acquire(id, { ...requested, wait: '5m' });
+    await until(async () => (await first.inspect(id))?.waiters !== 0);
+    // A waiter checks the key once more after it has joined the queue.
+    expect(await Promise.race([waiting, sleep(300, 'waiting')])).toBe('waiting');
+    await first.release(id);
+    expect(await Promise.race([waiting, sleep(WAKE_UP_MS, null, { ref: false })])).not.toBeNull();
+  };
+
+const replaysResponse =
+  (kind: 'plain' | 'encrypted', path: (id: string) => string): Check =>
+  async (first, second, id) => {
+    const post = async (instance: Instance) => {
+      const headers = { 'content-type': 'application/json', 'idempotency-key': id };
+      const request = { method: 'POST', headers, body: JSON.stringify({ sku: '茶' }) };
+      const response = await fetch((await instance.url(kind)) + path(id), request);
+      return { status: response.status, type: response.headers.get('content-type'), body: await response.text() };
+    };
+    const response = await post(first);
+    expect(response.status).toBe(201);
+    expect(await post(second)).toEqual(response);
+  };
+
+const excludesInTransaction =
+  (options: { readonly mode?: 'row' }): Check =>
+  async (first, second, id) => {
+    await Promise.all([first.query('BEGIN'), second.query('BEGIN')]);
+    const outcomes = [await first.lockInTransaction(id, options), await second.lockInTransaction(id, options)];
+    await Promise.all([first.query('COMMIT'), second.query('ROLLBACK')]);
+    expect(outcomes).toEqual(["'locked'", 'LOCK_CONTENDED']);
+  };
+
+/** The checks, by the feature that a store needs for them. */
+export const PROMISES = {
+  locks: {
+    'a lock excludes another': excludes({}, {}),
+    'a release wakes a waiter': wakes({}, {}),
+    'a decorated method excludes another': async (first, second, id) => {
+      await first.begin('change', `${id}: é`);
+      expect(await second.call('change', `${id}: é`)).toBe('LOCK_CONTENDED');
+      await first.finish(`${id}: é`);
+    },
+    'a tick runs once': async (first, second, id) => {
+      const tick = Date.now();
+      expect([await first.runJob(id, tick), await second.runJob(id, tick)]).toEqual([true, false]);
+    },
+  },
+  tokens: {
+    'tokens grow': async (first, second, id) => {
+      let last = 0n;
+      for (const instance of [first, second, first, second]) {
+        const token = BigInt((await instance.acquire(id))!);
+        expect(token).toBeGreaterThan(last);
+        last = token;
+        await instance.release(id);
+      }
+    },
+  },
+  transfers: {
+    'a detached lock is resumed': async (first, second, id) => {
+      await first.acquire(id);
+      await second.resume(await first.detach(id));
+      expect(await first.acquire(id)).toBeNull();
+    },
+  },
+  modes: {
+    'a writer excludes a reader': excludes({}, SHARED),
+    'a reader excludes a writer': excludes(SHARED, {}),
+    'a reader excludes a permit': excludes(SHARED, PERMITS),
+    'a permit excludes a writer': excludes(PERMITS, {}),
+    'a writer wakes a reader': wakes({}, SHARED),
+    'a reader wakes a writer': wakes(SHARED, {}),
+    'a reader stays when another leaves': async (first, second, id) => {
+      expect([await first.acquire(id, SHARED), await second.acquire(id, SHARED)]).not.toContain(null);
+      await second.release(id);
+      expect(await second.acquire(id)).toBeNull();
+    },
+    'permits are counted together': async (first, second, id) => {
+      expect([await first.acquire(id, PERMITS), await second.acquire(id, PERMITS)]).not.toContain(null);
+      expect([await first.acquire(id, PERMITS), await second.acquire(id, PERMITS)]).toEqual([null, null]);
+    },
+  },
+  records: {
+    'plain data is replayed, but not for another fingerprint': async (first, second, id) => {
+      const result = await first.call('pay', id, 5);
+      expect(result).toEqual(isResult);
+      expect(await second.call('pay', id, 5)).toBe(result);
+      expect(await second.call('pay', id, 6)).toBe('IDEMPOTENCY_MISMATCH');
+    },
+    'a call in flight excludes another': async (first, second, id) => {
+      await first.begin('pay', id);
+      expect(await second.call('pay', id)).toBe('IDEMPOTENCY_CONFLICT');
+      expect(await first.finish(id)).toEqual(isResult);
+    },
+    'an exception is replayed': async (first, second, id) => {
+      const error = await first.call('refuse', id);
+      expect(error).toContain(`ConflictException: ${id}`);
+      expect(await second.call('refuse', id)).toBe(error);
+    },
+    'the response for a header is replayed': replaysResponse('plain', () => '/orders'),
+    'the response for a template is replayed': replaysResponse('plain', (id) => `/orders/${id}/refund`),
+    'an encrypted response is replayed': replaysResponse('encrypted', () => '/orders'),
+  },
+  once: {
+    'the result of onceInTransaction() is replayed': async (first, second, id) => {
+      const results: string[] = [];
+      for (const instance of [first, second]) {
+        await instance.query('BEGIN');
+        results.push(await instance.once(id));
+        await instance.query('COMMIT');
+      }
+      expect(results).toEqual([isResult, results[0]]);
+    },
+  },
+  transactionLocks: {
+    'a transaction lock excludes another': excludesInTransaction({}),
+    'a transaction lock on a row excludes another': excludesInTransaction({ mode: 'row' }),
+  },
+} satisfies Record<string, Record<string, Check>>;
