@@ -9,6 +9,20 @@ export const IS_READ_ONLY = "(pg_is_in_recovery() OR current_setting('default_tr
 /** The advice in the error of a read-only server. */
 export const READ_ONLY = 'this server is read-only, connect to the primary';
 
+/** The database encodings that hold every character. `SQL_ASCII` stores the bytes as they arrive. */
+export const UNICODE_ENCODINGS: readonly string[] = ['UTF8', 'SQL_ASCII'];
+
+/**
+ * Returns an SQL expression that shows UTF-8 as text, and cannot fail. Where the database may lack a character, the
+ * bytes outside ASCII appear in octal.
+ *
+ * @param hex an expression for the bytes in hexadecimal
+ */
+export function displayText(hex: string): string {
+  return `CASE WHEN current_setting('server_encoding') = ANY ('{${UNICODE_ENCODINGS.join()}}')
+    THEN convert_from(decode(${hex}, 'hex'), 'UTF8') ELSE encode(decode(${hex}, 'hex'), 'escape') END`;
+}
+
 /** The quoted names of the sequence and of the function that issues tokens from it. */
 interface TokenNames {
   readonly fence: string;

@@ -2,7 +2,7 @@ import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
 import { keyHash } from '../sql/key-hash.js';
 import { serverError } from '../sql/library-errors.js';
-import { IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
+import { displayText, IS_READ_ONLY, nextToken, READ_ONLY } from '../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText } from '../sql/results.js';
 import type { Row } from '../sql/tables/declaration.js';
 import { findObject } from '../sql/tables/ensure-tables.js';
@@ -179,7 +179,7 @@ function lockRow(table: string): string {
       PERFORM FROM ${table} WHERE key_hash = ${hash} FOR UPDATE;
       EXIT WHEN FOUND;
       ${LIMIT_WAIT}
-      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, convert_from(decode(request ->> 'text', 'hex'), 'UTF8'))
+      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, ${displayText("request ->> 'text'")})
       ON CONFLICT DO NOTHING;
       EXIT WHEN FOUND;
       IF clock_timestamp() > deadline THEN RAISE lock_not_available; END IF;

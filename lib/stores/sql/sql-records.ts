@@ -83,7 +83,9 @@ export class SqlRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     this.#sweeper.maybeSweep();
-    const values = { id: keyHash(key), key: readableKey(key), owner, fingerprint, ttl };
+    const { codec } = this.#runner;
+    const texts = { key: codec.encode(readableKey(key)), fingerprint: codec.encode(fingerprint) };
+    const values = { id: keyHash(key), ...texts, owner, ttl };
     return trackingUnsent((onSend) => {
       const statements = this.#lifecycle.get();
       return this.#runner.use({ priority: 'call', signal }, (run) => {
@@ -94,7 +96,11 @@ export class SqlRecords implements RecordStore {
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#change('complete', key, { owner, response: JSON.stringify(response), ttl });
+    return this.#change('complete', key, {
+      owner,
+      response: this.#runner.codec.encodeJson(JSON.stringify(response)),
+      ttl,
+    });
   }
 
   async release(key: string, owner: string): Promise<boolean> {
@@ -152,7 +158,7 @@ export class SqlRecords implements RecordStore {
         const holder = unlessNull(row['owner'], 'owner', readText);
         if (holder === owner) return { state: 'acquired' };
         const response = unlessNull(row['response'], 'response', readText) ?? 'null';
-        return recordState(holder, readText(row['fingerprint'], 'fingerprint'), response);
+        return recordState(holder, this.#runner.codec.decode(readText(row['fingerprint'], 'fingerprint')), response);
       }
       if (take && hasTaken?.(await run(take))) return { state: 'acquired' };
     }

@@ -6,6 +6,7 @@ import { crashWarning } from '../common/store-warnings.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
 import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
+import { VERBATIM, type TextCodec } from './text-codec.js';
 
 /** How often a call is repeated on another connection after a read-only server has refused it. */
 const READ_ONLY_RETRIES = 2;
@@ -19,6 +20,8 @@ const MAX_ATTEMPTS = 20;
 export class SqlRunner {
   /** The problems in the server's settings that {@link setUp} has found. */
   warnings: readonly string[] = [];
+  /** The codec for the encoding that {@link setUp} has found. */
+  codec: TextCodec = VERBATIM;
   /** The tables, once they have been verified. */
   #verified: TableUser | undefined;
   #repairing: Promise<void> | undefined;
@@ -110,7 +113,8 @@ export class SqlRunner {
     const connection = await server.pool.connect(connectTimeout);
     try {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
-      const { schema, role, lossySetting } = await server.locate(run, { callSite, set });
+      const { schema, role, lossySetting, codec = VERBATIM } = await server.locate(run, { callSite, set });
+      this.codec = codec;
       this.warnings = lossySetting
         ? [crashWarning(`${server.name} at ${server.pool.address}`, feature, lossySetting)]
         : [];

@@ -5,6 +5,7 @@ import type { TableUser } from '../../sql/tables/table-errors.js';
 import type { LossySetting } from '../common/store-warnings.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
+import type { TextCodec } from './text-codec.js';
 
 /** A PostgreSQL or MySQL server, as one lock store or one record store uses it. */
 export interface SqlServer {
@@ -22,12 +23,14 @@ export interface SqlServer {
   toLockError(error: unknown, address: string): LockError;
 }
 
-/** Where the tables are, who uses them, and whether their writes are durable. */
+/** Where the tables are, who uses them, whether their writes are durable, and which text they can hold. */
 export interface Location {
   /** The PostgreSQL schema or the MySQL database. */
   readonly schema: string;
   readonly role: string;
   readonly lossySetting?: LossySetting | undefined;
+  /** Absent if the tables can hold every character. */
+  readonly codec?: TextCodec | undefined;
 }
 
 /** Receives the notifications that wake waiters. */

@@ -79,7 +79,7 @@ export interface HashedLease {
 export type HashedOwner = Pick<HashedLease, 'id' | 'owner'>;
 
 export interface HashedAcquisition extends HashedLease {
-  /** The key for display. It and the label have passed through `readableKey`. */
+  /** The key for display. It and the label have passed through `readableKey` and the `TextCodec`. */
   readonly key: string;
   readonly label: string;
 }

@@ -12,6 +12,7 @@ import { SqlRunner } from '../sql-runner.js';
 import type { SqlServer } from '../sql-server.js';
 import { parameters, type RunSql, type Statement } from '../statement.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
+import type { TextCodec } from '../text-codec.js';
 import { Batcher } from './batcher.js';
 import { BlockedKeys } from './blocked-keys.js';
 import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
@@ -168,7 +169,8 @@ export class ServerTable implements LockTable {
     if (Buffer.byteLength(holders ?? '') > maxHoldersBytes)
       throw new LockStoreError(`"${next.key}" has too many holders: their list would exceed ${maxHoldersBytes} bytes`);
     const statement = before === undefined ? statements.acquirePastQueue : statements.replace;
-    const params = parameters(statement, { ...hashedAcquisition(next), before, holders: holders ?? null, tokens });
+    const json = holders === undefined ? null : this.#codec.encodeJson(holders);
+    const params = parameters(statement, { ...hashedAcquisition(next, this.#codec), before, holders: json, tokens });
     return this.#dialect.readFence(await this.#writeRow(next.key, priority, (run) => run(statement.text, params)));
   }
 
@@ -184,7 +186,7 @@ export class ServerTable implements LockTable {
       limit: readNumber(ticket['holder_limit'], 'holder_limit') || Infinity,
       remaining: readNumber(ticket['remaining'], 'remaining'),
     }));
-    return { ...readKeyRow(row), queue };
+    return { ...readKeyRow(row, this.#codec), queue };
   }
 
   async release(key: string, owner: string): Promise<boolean> {
@@ -229,15 +231,16 @@ export class ServerTable implements LockTable {
     const { rows } = await this.#runner.run({ priority: 'call' }, this.#dialect.statements.inspect, {
       id: keyHash(key),
     });
-    return rows[0] && readInspection(rows[0]);
+    return rows[0] && readInspection(rows[0], this.#codec);
   }
 
   async list({ prefix, exclude = '', limit }: ListRequest): Promise<ListedKey[]> {
-    const values = { prefix: readableKey(prefix), exclude: readableKey(exclude), limit };
+    const codec = this.#codec;
+    const values = { prefix: codec.encode(readableKey(prefix)), exclude: codec.encode(readableKey(exclude)), limit };
     const { rows } = await this.#runner.run({ priority: 'call' }, this.#dialect.statements.list, values);
     return rows.flatMap((row) => {
-      const found = readInspection(row);
-      return found ? { ...found, key: readText(row['key'], 'key') } : [];
+      const found = readInspection(row, codec);
+      return found ? { ...found, key: codec.decode(readText(row['key'], 'key')) } : [];
     });
   }
 
@@ -260,6 +263,10 @@ export class ServerTable implements LockTable {
 
   get #dialect(): LockDialect {
     return this.#opened.dialect;
+  }
+
+  get #codec(): TextCodec {
+    return this.#runner.codec;
   }
 
   async #open(): Promise<Opened> {
@@ -285,7 +292,7 @@ export class ServerTable implements LockTable {
     );
     const row = rows[0];
     return {
-      ...readKeyRow(row),
+      ...readKeyRow(row, this.#codec),
       ahead: readNumber(row?.['ahead'], 'ahead'),
       ticket: unlessNull(row?.['ticket'], 'ticket', readNumber),
     };
@@ -305,7 +312,7 @@ export class ServerTable implements LockTable {
   async #acquire(run: RunSql, statement: Statement, acquisition: Acquisition): Promise<Grant | false> {
     const start = performance.now();
     const fence = this.#dialect.readFence(
-      await run(statement.text, parameters(statement, { ...hashedAcquisition(acquisition) })),
+      await run(statement.text, parameters(statement, { ...hashedAcquisition(acquisition, this.#codec) })),
     );
     return fence !== undefined && { granted: true, start, fence };
   }
@@ -326,7 +333,8 @@ export class ServerTable implements LockTable {
       many: batches && {
         send: async (run, firsts) => {
           const start = performance.now();
-          const fences = await batches.acquire(run, firsts.map(send).map(hashedAcquisition));
+          const acquisitions = firsts.map((first) => hashedAcquisition(send(first), this.#codec));
+          const fences = await batches.acquire(run, acquisitions);
           return fences.map((fence): Grant | false => fence !== undefined && { granted: true, start, fence });
         },
         isKeyError: (error) => batches.isKeyError(error),
@@ -364,20 +372,20 @@ async function probeStatements(run: RunSql, dialect: LockDialect): Promise<void>
   for (const sweep of [sweepLocks, sweepTickets]) await run(sweep.text, parameters(sweep, nothing));
 }
 
-function hashedAcquisition({ key, owner, label, ttl }: Acquisition): HashedAcquisition {
-  return { id: keyHash(key), key: readableKey(key), owner, label: readableKey(label), ttl };
+function hashedAcquisition({ key, owner, label, ttl }: Acquisition, codec: TextCodec): HashedAcquisition {
+  return { id: keyHash(key), key: codec.encode(readableKey(key)), owner, label: codec.encode(readableKey(label)), ttl };
 }
 
 function hashedOwner({ key, owner }: Release): HashedOwner {
   return { id: keyHash(key), owner };
 }
 
-function readKeyRow(row: Values | undefined): KeyRow {
+function readKeyRow(row: Values | undefined, codec: TextCodec): KeyRow {
   if (row === undefined) throw notUnderstood(row, 'row');
   return {
     now: readNumber(row['now'], 'now'),
     owner: unlessNull(row['owner'], 'owner', readText),
-    label: unlessNull(row['label'], 'label', readText) ?? '',
+    label: codec.decode(unlessNull(row['label'], 'label', readText) ?? ''),
     holders: unlessNull(row['holders'], 'holders', readText),
     remaining: unlessNull(row['remaining'], 'remaining', readNumber) ?? 0,
   };
@@ -387,14 +395,14 @@ function refused(state: KeyState): Refused {
   return { granted: false, holder: holderOf(state), ahead: state.ahead };
 }
 
-function readInspection(row: Values): StoreInspection | undefined {
+function readInspection(row: Values, codec: TextCodec): StoreInspection | undefined {
   const { now, owner, label, age, remaining, fence } = row;
   const waiters = readNumber(row['waiters'], 'waiters');
   const holders = unlessNull(row['holders'], 'holders', readText);
   if (holders !== undefined) return inspectShared({ holders, now: readNumber(now, 'now') }, waiters);
   return {
     owner: readText(owner, 'owner'),
-    label: readText(label, 'label'),
+    label: codec.decode(readText(label, 'label')),
     age: readNumber(age, 'age'),
     remaining: readNumber(remaining, 'remaining'),
     waiters,

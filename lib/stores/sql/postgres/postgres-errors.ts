@@ -2,6 +2,7 @@ import { detailOf, isLockError, LockOptionsError, LockStoreError, type LockError
 import { READ_ONLY } from '../../../sql/postgres-fragments.js';
 
 const REASONS: Partial<Record<string, string>> = {
+  '22P05': 'an encoding lacks a character',
   '3D000': 'the database does not exist',
   '42501': 'the role lacks a permission',
   '42P01': 'a table of the store does not exist',

@@ -1,5 +1,5 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
-import { READ_ONLY } from '../../../sql/postgres-fragments.js';
+import { READ_ONLY, UNICODE_ENCODINGS } from '../../../sql/postgres-fragments.js';
 import { readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
@@ -7,6 +7,7 @@ import type { TableUser } from '../../../sql/tables/table-errors.js';
 import type { LossySetting } from '../../common/store-warnings.js';
 import type { RunSql } from '../statement.js';
 import type { Location, SqlServer } from '../sql-server.js';
+import { escaping, type TextCodec } from '../text-codec.js';
 import { hasConnectHook } from './postgres-driver.js';
 import { isConflict, toLockError } from './postgres-errors.js';
 import { PostgresListener } from './postgres-listener.js';
@@ -54,7 +55,14 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
     schema,
     role: readText(role, 'role'),
     lossySetting: synchronousCommit === 'off' ? asynchronousCommit(schema) : undefined,
+    codec: codecFor(readText(rows[0]?.['encoding'], 'encoding')),
   };
+}
+
+/** The server refuses a character that the encoding of the database lacks. All of them have ASCII. */
+function codecFor(encoding: string): TextCodec | undefined {
+  if (UNICODE_ENCODINGS.includes(encoding)) return undefined;
+  return escaping(encoding === 'LATIN1' || encoding === 'WIN1252' ? /[\x80-\x9f\u0100-\uffff]/g : /[\x80-\uffff]/g);
 }
 
 // The local set_config() lasts only for this statement, so no transaction is needed. CASE fixes the order of
@@ -65,7 +73,7 @@ function schemaQuery({ source }: PostgresSettings, { set }: TableUser): string {
   const relation = postgresDdl.quote({}, feature === 'locks' ? tables.fence : tables.lock);
   const path = hasConnectHook(source) ? 'setting' : 'reset_val';
   return `SELECT current_setting('transaction_read_only') AS read_only, current_user::text AS role,
-      current_setting('synchronous_commit') AS synchronous_commit,
+      current_setting('synchronous_commit') AS synchronous_commit, current_setting('server_encoding') AS encoding,
       CASE WHEN set_config('search_path', ${path}, true) IS NOT NULL THEN COALESCE(
         (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE pg_class.oid = to_regclass('${relation}')),

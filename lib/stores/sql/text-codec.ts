@@ -1,0 +1,29 @@
+/** Converts text for the columns of a database, whose encoding may lack some characters. */
+export interface TextCodec {
+  /** Works character by character, so that the server can still search for a prefix. */
+  encode(text: string): string;
+  decode(stored: string): string;
+  /** Returns JSON with the same value, which therefore needs no decoding. */
+  encodeJson(json: string): string;
+}
+
+const unchanged = (text: string): string => text;
+
+export const VERBATIM: TextCodec = { encode: unchanged, decode: unchanged, encodeJson: unchanged };
+
+const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+const unescape = (_: string, hex: string): string => String.fromCharCode(Number.parseInt(hex, 16));
+
+/**
+ * Creates a codec that writes characters as JSON does, such as `\u8ba2`.
+ *
+ * @param missing matches each UTF-16 code unit that the encoding lacks
+ */
+export function escaping(missing: RegExp): TextCodec {
+  const encodeJson = (json: string): string => json.replaceAll(missing, escape);
+  return {
+    encode: (text) => encodeJson(text.replaceAll('\\', escape)),
+    decode: (stored) => stored.replaceAll(/\\u([\da-f]{4})/g, unescape),
+    encodeJson,
+  };
+}
