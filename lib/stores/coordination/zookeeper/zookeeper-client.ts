@@ -68,7 +68,7 @@ export class ZookeeperConnection {
   readonly #stopWatchingPhase: () => void;
 
   constructor(
-    private readonly client: RawClient,
+    readonly client: RawClient,
     readonly address: string,
     private readonly settings: ZookeeperSettings,
   ) {

@@ -6,6 +6,7 @@ import type { ZookeeperConnection } from './zookeeper-client.js';
 import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import type { KeyNodes } from './zookeeper-key-nodes.js';
 import { entryValue, namePrefix, type EntryName } from './zookeeper-names.js';
+import { reserve } from './zookeeper-session-size.js';
 import type { ZookeeperSessions, SessionListener, ZookeeperSession } from './zookeeper-sessions.js';
 
 /** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
@@ -31,6 +32,8 @@ class ZookeeperEntryState extends EntryState {
      * `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists.
      */
     public node: EntryNode | undefined,
+    /** Gives the entry's room in its session back. See {@link reserve}. */
+    readonly free: () => void,
   ) {
     super();
   }
@@ -74,8 +77,8 @@ export class ZookeeperEntries implements SessionListener {
         if (!found && (await this.read(connection, node))) found = node;
         else await connection.requests.remove(node.path);
       }
-      this.#states.delete(owner);
-      if (found) this.#states.set(owner, new ZookeeperEntryState(key, found));
+      if (found) this.#states.set(owner, new ZookeeperEntryState(key, found, state.free));
+      else this.#forget(owner, state);
       return found;
     });
   }
@@ -91,18 +94,19 @@ export class ZookeeperEntries implements SessionListener {
     const { key, owner, label } = request;
     const parent = this.keyNodes.pathOf(key);
     const { requests } = connection;
+    const prefix = `${parent}/${namePrefix(request)}`;
     // Registered before the request is sent, because the node may exist even if no reply arrives.
-    const state = new ZookeeperEntryState(key, undefined);
+    const state = new ZookeeperEntryState(key, undefined, reserve(connection, prefix));
     this.#states.set(owner, state);
     if (request.mode.limit > 1) connection.limits.trust(owner);
     const [made, appended, listed] = await Promise.allSettled([
       this.keyNodes.make(parent, connection),
-      requests.append(`${parent}/${namePrefix(request)}`, entryValue(label, key)),
+      requests.append(prefix, entryValue(label, key)),
       requests.queue(parent),
     ]);
     if (appended.status === 'rejected') {
       const reason: unknown = appended.reason;
-      if (!isUnknown(reason) && this.#states.get(owner) === state) this.#states.delete(owner);
+      if (!isUnknown(reason)) this.#forget(owner, state);
       if (codeOf(reason) === ZK.noNode) {
         await this.keyNodes.missing(parent, connection, made.status === 'rejected' ? made.reason : undefined);
         return undefined;
@@ -145,7 +149,7 @@ export class ZookeeperEntries implements SessionListener {
     // No request was ever sent for this owner.
     if (state === undefined) return false;
     const existed = await state.remove(() => this.#remove(state, owner));
-    if (this.#states.get(owner) === state) this.#states.delete(owner);
+    this.#forget(owner, state);
     return existed;
   }
 
@@ -170,7 +174,13 @@ export class ZookeeperEntries implements SessionListener {
   async removeAll({ requests }: ZookeeperConnection): Promise<void> {
     const states = [...this.#states.values()];
     for (const state of states) state.leaving = true;
-    await Promise.allSettled(states.map(async ({ node }) => node && requests.remove(node.path)));
+    await Promise.allSettled(states.map(async ({ node, free }) => node && requests.remove(node.path).then(free)));
+  }
+
+  /** Drops the state of an entry that is known to be gone. */
+  #forget(owner: string, state: ZookeeperEntryState): void {
+    state.free();
+    if (this.#states.get(owner) === state) this.#states.delete(owner);
   }
 
   #node(parent: string, id: string, owner: string, sessionId: string): EntryNode {

@@ -1,0 +1,40 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import type { ZookeeperConnection } from './zookeeper-client.js';
+import type { RawClient } from './zookeeper-driver.js';
+
+/** Below the default of `jute.maxbuffer`, 1 MB, and with room for the other nodes of an application's client. */
+const MAX_BYTES = 900_000;
+
+/** The server writes a path with a length of 4 bytes, and has appended a sequence number of up to 11 characters. */
+const BYTES_PER_PATH = 4 + 11;
+
+/** By client, because several stores can share its session. */
+const sizes = new WeakMap<RawClient, { readonly sessionId: string; bytes: number }>();
+
+/**
+ * Counts an ephemeral node towards its session's size. A session ends with one transaction that lists the paths of all
+ * its nodes. The leader writes it at any size, but no server can read one that is too large, even after a restart.
+ *
+ * @param prefix the node's path without the chroot and the sequence number
+ * @returns a function to call when the node is known not to exist. Further calls do nothing.
+ * @throws LockStoreError if the session has no room for the node
+ * @see `CloseSessionTxn` in ZooKeeper
+ */
+export function reserve({ client, sessionId, chroot, address }: ZookeeperConnection, prefix: string): () => void {
+  const known = sizes.get(client);
+  const size = known?.sessionId === sessionId ? known : { sessionId, bytes: 0 };
+  sizes.set(client, size);
+  let bytes = Buffer.byteLength(chroot + prefix) + BYTES_PER_PATH;
+  if (size.bytes + bytes > MAX_BYTES) {
+    throw new LockStoreError(
+      `zookeeper at ${address}: this session's locks, waits and job claims have reached the limit of ${MAX_BYTES / 1_000} kB of node paths, ` +
+        'because the end of a larger session can stop the servers. Further keys are refused until some are released. ' +
+        'Hold fewer keys at a time, or spread the work over more processes',
+    );
+  }
+  size.bytes += bytes;
+  return () => {
+    size.bytes -= bytes;
+    bytes = 0;
+  };
+}
