@@ -6,7 +6,14 @@ import { recreatedWarning, tableError } from '../../../sql/tables/table-errors.j
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { Lifecycle } from '../../common/lifecycle.js';
-import { loadDriver, type SqliteDatabase, type SqliteDriver, type SqliteStatement } from './sqlite-driver.js';
+import { Checkpoints, hasWalResetBug } from './checkpoints.js';
+import {
+  closeQuietly,
+  loadDriver,
+  type SqliteDatabase,
+  type SqliteDriver,
+  type SqliteStatement,
+} from './sqlite-driver.js';
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite-errors.js';
 import type { SqliteSettings } from './sqlite-options.js';
 
@@ -18,6 +25,7 @@ type TableClass<Table> = new (database: SqliteDatabase, tables: LockTables, tran
 
 interface Connected<Table> {
   readonly database: SqliteDatabase;
+  readonly checkpoints: Checkpoints | undefined;
   /** The identity of the file when it was opened. */
   readonly file: string | undefined;
   readonly table: Table;
@@ -89,6 +97,8 @@ export class SqliteConnection<Table> {
     const { filename, commandTimeout } = this.settings;
     try {
       await this.#ensureConnected();
+      // Before the operation, so that it takes no time from a new lease.
+      this.#connected?.checkpoints?.runIfDue();
       const onTable = (): T => {
         // The connection may have been closed between retries.
         if (this.#connected === undefined)
@@ -117,13 +127,17 @@ export class SqliteConnection<Table> {
     if (problem !== undefined) throw new LockStoreError(problem, { retryable: false });
     let database: SqliteDatabase | undefined;
     try {
-      const opened = (database = new Driver(filename, { timeout: 0 }));
+      const connect = (): SqliteDatabase => new Driver(filename, { timeout: 0 });
+      const opened = (database = connect());
       // Each step may find the file locked by another process that is starting at the same time.
       const step = <T>(work: () => T) => retryWhileBusy(work, commandTimeout, filename);
       await step(() => this.#configure(opened));
+      const checkpoints = await step(() =>
+        hasWalResetBug(opened) ? new Checkpoints(opened, this.findWriteAheadLog(), connect) : undefined,
+      );
       const table = await step(() => this.#prepare(opened));
       this.#lifecycle.signal.throwIfAborted();
-      this.#connected = { database, file: identityOf(filename), table };
+      this.#connected = { database, checkpoints, file: identityOf(filename), table };
     } catch (error) {
       closeQuietly(database);
       throw toLockError(error, filename);
@@ -177,6 +191,7 @@ export class SqliteConnection<Table> {
   }
 
   #disconnect(): void {
+    this.#connected?.checkpoints?.close();
     closeQuietly(this.#connected?.database);
     this.#connected = undefined;
   }
@@ -230,14 +245,6 @@ const faultOf = (error: unknown) => sqliteFault((text) => detailOf(error).includ
 function identityOf(filename: string): string | undefined {
   const stat = statSync(filename, { bigint: true, throwIfNoEntry: false });
   return stat && `${stat.dev}:${stat.ino}`;
-}
-
-function closeQuietly(database: SqliteDatabase | undefined): void {
-  try {
-    database?.close();
-  } catch {
-    // The connection is discarded either way.
-  }
 }
 
 /**

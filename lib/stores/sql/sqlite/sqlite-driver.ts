@@ -63,6 +63,14 @@ export async function loadDriver(
   throw found;
 }
 
+export function closeQuietly(database: SqliteDatabase | undefined): void {
+  try {
+    database?.close();
+  } catch {
+    // The connection is discarded either way.
+  }
+}
+
 // Unlike import(), getBuiltinModule() does not throw for a missing module, and bundlers ignore it.
 function builtIn(): SqliteDriver | undefined {
   const { getBuiltinModule } = process as { getBuiltinModule?: (name: string) => unknown };
