@@ -1,5 +1,4 @@
 import { Logger } from '@nestjs/common';
-import { serialize } from 'node:v8';
 import {
   detailOf,
   IdempotencyNotReplayableError,
@@ -28,9 +27,10 @@ import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
-import { deserialize } from '../utils/deserialize.js';
 import { findNonData } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
+import { deserialize } from '../utils/serialization/deserialize.js';
+import { serialize } from '../utils/serialization/serialize.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import {
   ended,

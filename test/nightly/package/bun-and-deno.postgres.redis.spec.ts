@@ -31,7 +31,8 @@ const DENO = {
 const RUNTIMES = [
   { ...BUN, version: '1.3.14' },
   { ...BUN, version: '1.5.0' },
-  { ...DENO, version: '2.8.3' },
+  // Its v8.serialize() writes version 16 of the wire format.
+  { ...DENO, version: '2.8.1' },
   { ...DENO, version: '2.9.6' },
 ];
 
@@ -77,13 +78,19 @@ beforeAll(async () => {
 afterAll(() => Promise.all([redis?.stop(), postgres?.stop()]));
 
 describe.each(RUNTIMES)('on $name $version', ({ name, version, binary, flags }) => {
-  const program = () => sandbox.path(`runtimes/node_modules/${name.toLowerCase()}-${version}`, binary);
+  type Command = readonly [program: string, ...args: string[]];
+  const own = (): Command => [sandbox.path(`runtimes/node_modules/${name.toLowerCase()}-${version}`, binary), ...flags];
+  const node = (): Command => [process.execPath];
+  const DIRECTIONS = [
+    { direction: 'from Node.js', writer: node, reader: own },
+    { direction: 'to Node.js', writer: own, reader: node },
+  ];
 
   /** Starts an instance, and returns a function that sends it a request. */
-  async function start() {
+  async function start([program, ...args] = own()) {
     const port = await freePort();
     const env = { ...USER_ENVIRONMENT, REDIS_URL: redis.url, PORT: String(port) };
-    const instance = new ProcessGroup(program(), [...flags, 'main.mjs'], { cwd: sandbox.path('nest-12'), env });
+    const instance = new ProcessGroup(program, [...args, 'main.mjs'], { cwd: sandbox.path('nest-12'), env });
     cleanUps.push(() => instance.stop('SIGKILL'));
     await until(() => {
       if (instance.isClosed) throw new Error(`The instance exited:\n${instance.log}`);
@@ -105,16 +112,20 @@ describe.each(RUNTIMES)('on $name $version', ({ name, version, binary, flags }) 
     expect(performance.now() - began).toBeGreaterThan(1_900);
   });
 
-  it('an instance replays the responses that another has sent', async () => {
-    const [first, second] = await Promise.all([start(), start()]);
+  it.each(DIRECTIONS)('responses are replayed $direction', async ({ writer, reader }) => {
+    const [first, second] = await Promise.all([start(writer()), start(reader())]);
     const events = Array.from({ length: 10 }, () => ({ id: randomUUID() }));
     const responses = await Promise.all(events.map((event) => first('/payments', event)));
     expect(responses).toEqual(events.map(({ id }) => ({ status: 201, body: expect.stringContaining(id) })));
     expect(await Promise.all(events.map((event) => second('/payments', event)))).toEqual(responses);
   });
 
-  it('onceInTransaction() replays bytes', async () => {
-    await run(program(), [...flags, 'once-in-transaction.mjs', postgres.url], sandbox.path('nest-12'));
+  it.each(DIRECTIONS)('the result of onceInTransaction() is replayed $direction', async ({ writer, reader }) => {
+    const script = ['once-in-transaction.mjs', postgres.url, randomUUID()];
+    const resultOn = ([program, ...args]: Command) => run(program, [...args, ...script], sandbox.path('nest-12'));
+    const result = await resultOn(writer());
+    expect(result).toContain('paidAt');
+    expect(await resultOn(reader())).toBe(result);
   });
 
   it('is named in compatibility.md', () => {

@@ -1,0 +1,196 @@
+import { deserialize as deserializeNative } from 'node:v8';
+import { HEADER, REGEXP_FLAGS, Tag, VERSION, VIEW_TYPES } from './wire-format.js';
+
+/** Version 16 differs only in allowing buffers above 4 GB. */
+const READABLE_VERSIONS: readonly unknown[] = [VERSION, 16];
+
+/**
+ * Reads what `serialize()` has written, or `v8.serialize()` in release 0.1.0.
+ *
+ * @throws if the bytes are damaged, or have another format
+ */
+export function deserialize(bytes: Buffer): unknown {
+  if (bytes[0] === HEADER && READABLE_VERSIONS.includes(bytes[1])) return new Reader(bytes).read();
+  try {
+    // What 0.1.0 has written on Bun has the format of that runtime, which only it can read.
+    return deserializeNative(bytes);
+  } catch {
+    throw unknownFormat();
+  }
+}
+
+export function unknownFormat(): Error {
+  return new Error('its data is damaged, or was written by a later release, or by 0.1.0 on another runtime');
+}
+
+class Reader {
+  /** Starts after the header and the version. */
+  #offset = 2;
+  readonly #objects: object[] = [];
+
+  constructor(private readonly bytes: Buffer) {}
+
+  read(): unknown {
+    const data = this.#value();
+    if (this.#offset < this.bytes.length) throw unknownFormat();
+    return data;
+  }
+
+  #value(): unknown {
+    switch (this.#tag()) {
+      case Tag.Latin1String:
+        return this.#string('latin1');
+      case Tag.Utf16String:
+        return this.#string('utf16le');
+      case Tag.Int32: {
+        const zigZag = this.#varint();
+        return (zigZag >>> 1) ^ -(zigZag & 1);
+      }
+      case Tag.Double:
+        return this.#double();
+      case Tag.True:
+        return true;
+      case Tag.False:
+        return false;
+      case Tag.Null:
+        return null;
+      case Tag.Undefined:
+        return undefined;
+      case Tag.BigInt:
+        return this.#bigint();
+      case Tag.Object:
+        return this.#properties(this.#remember({}), Tag.ObjectEnd);
+      case Tag.DenseArray:
+        return this.#array(this.#varint(), Tag.DenseArrayEnd);
+      case Tag.SparseArray:
+        // Its length, which is repeated at the end.
+        this.#varint();
+        return this.#array(0, Tag.SparseArrayEnd);
+      case Tag.Map: {
+        const map = this.#remember(new Map());
+        while (!this.#ends(Tag.MapEnd, 2 * map.size)) map.set(this.#value(), this.#value());
+        return map;
+      }
+      case Tag.Set: {
+        const set = this.#remember(new Set());
+        while (!this.#ends(Tag.SetEnd, set.size)) set.add(this.#value());
+        return set;
+      }
+      case Tag.Date:
+        return this.#remember(new Date(this.#double()));
+      case Tag.RegExp:
+        return this.#remember(this.#regExp());
+      case Tag.ArrayBuffer:
+        return this.#remember(this.#copy(this.#varint()));
+      case Tag.ResizableArrayBuffer: {
+        const size = this.#varint();
+        // Its maximum size. Only the bytes are data.
+        this.#varint();
+        return this.#remember(this.#copy(size));
+      }
+      case Tag.View:
+        return this.#remember(this.#view());
+      case Tag.Reference: {
+        const object = this.#objects[this.#varint()];
+        if (object !== undefined) return object;
+      }
+    }
+    throw unknownFormat();
+  }
+
+  #remember<T extends object>(object: T): T {
+    this.#objects.push(object);
+    return object;
+  }
+
+  /** @param elements the number of values that precede those with a name */
+  #array(elements: number, end: number): unknown[] {
+    const array = this.#remember<unknown[]>([]);
+    while (array.length < elements) array.push(this.#value());
+    this.#properties(array, end);
+    array.length = this.#varint();
+    return array;
+  }
+
+  #properties(object: object, end: number): object {
+    for (let count = 0; !this.#ends(end, count); count += 1) {
+      const name = this.#value() as string | number;
+      const value = this.#value();
+      // An assignment would replace the prototype.
+      if (name === '__proto__')
+        Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
+      else (object as Record<string, unknown>)[name] = value;
+    }
+    return object;
+  }
+
+  /** Reads the end of an object's members, if that comes next. It repeats their number. */
+  #ends(end: number, count: number): boolean {
+    if (this.bytes[this.#offset] !== end) return false;
+    this.#offset += 1;
+    if (this.#varint() !== count) throw unknownFormat();
+    return true;
+  }
+
+  #regExp(): RegExp {
+    const [source, bits] = [this.#value() as string, this.#varint()];
+    return new RegExp(source, REGEXP_FLAGS.filter((_, bit) => bits & (2 ** bit)).join(''));
+  }
+
+  #view(): object {
+    const [type = '', buffer] = [VIEW_TYPES[this.#varint()], this.#copy(this.#varint())];
+    if (type === 'Buffer') return Buffer.from(buffer);
+    const View = Reflect.get(globalThis, type) as (new (buffer: ArrayBuffer) => object) | undefined;
+    if (View === undefined) throw unknownFormat();
+    return new View(buffer);
+  }
+
+  #bigint(): bigint {
+    const sizeAndSign = this.#varint();
+    const hex = Buffer.from(this.#copy(sizeAndSign >>> 1))
+      .reverse()
+      .toString('hex');
+    return BigInt(`0x0${hex}`) * (sizeAndSign & 1 ? -1n : 1n);
+  }
+
+  #string(encoding: BufferEncoding): string {
+    const start = this.#skip(this.#varint());
+    return this.bytes.toString(encoding, start, this.#offset);
+  }
+
+  #double(): number {
+    return this.bytes.readDoubleLE(this.#skip(8));
+  }
+
+  #copy(size: number): ArrayBuffer {
+    const start = this.#skip(size);
+    return new Uint8Array(this.bytes.subarray(start, this.#offset)).buffer;
+  }
+
+  #tag(): number {
+    const tag = this.#byte();
+    // V8 aligns strings of two-byte characters.
+    return tag === Tag.Padding ? this.#byte() : tag;
+  }
+
+  #varint(): number {
+    let number = 0;
+    for (let factor = 1; ; factor *= 0x80) {
+      const byte = this.#byte();
+      number += (byte & 0x7f) * factor;
+      if (byte < 0x80) return number;
+    }
+  }
+
+  #byte(): number {
+    return this.bytes[this.#skip(1)]!;
+  }
+
+  /** Returns the offset of the next `size` bytes, and moves behind them. */
+  #skip(size: number): number {
+    const start = this.#offset;
+    this.#offset += size;
+    if (!(this.#offset <= this.bytes.length)) throw unknownFormat();
+    return start;
+  }
+}

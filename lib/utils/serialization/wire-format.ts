@@ -1,0 +1,48 @@
+// Records hold plain data in version 15 of V8's wire format (`value-serializer.cc`), with the binary views that Node's
+// `v8.serialize()` adds to it. That function cannot write them itself: it follows the version of its V8, which older
+// runtimes refuse, and on Bun it has another format.
+
+export const HEADER = 0xff;
+export const VERSION = 15;
+
+const code = (character: string): number => character.charCodeAt(0);
+
+/** The byte that begins a value, or that ends the members of an object. */
+export const Tag = {
+  Padding: 0,
+  Undefined: code('_'),
+  Null: code('0'),
+  True: code('T'),
+  False: code('F'),
+  Int32: code('I'),
+  Double: code('N'),
+  BigInt: code('Z'),
+  Latin1String: code('"'),
+  Utf16String: code('c'),
+  /** Followed by the position of an earlier object among all objects. */
+  Reference: code('^'),
+  Object: code('o'),
+  ObjectEnd: code('{'),
+  DenseArray: code('A'),
+  DenseArrayEnd: code('$'),
+  SparseArray: code('a'),
+  SparseArrayEnd: code('@'),
+  Date: code('D'),
+  RegExp: code('R'),
+  Map: code(';'),
+  MapEnd: code(':'),
+  Set: code("'"),
+  SetEnd: code(','),
+  ArrayBuffer: code('B'),
+  ResizableArrayBuffer: code('~'),
+  View: code('\\'),
+} as const;
+
+/** The classes of binary views, by their number. */
+export const VIEW_TYPES = [
+  ...['Int8Array', 'Uint8Array', 'Uint8ClampedArray', 'Int16Array', 'Uint16Array', 'Int32Array', 'Uint32Array'],
+  ...['Float32Array', 'Float64Array', 'DataView', 'Buffer', 'BigInt64Array', 'BigUint64Array', 'Float16Array'],
+];
+
+/** The flags of a regular expression, by the position of their bit. */
+export const REGEXP_FLAGS = ['g', 'i', 'm', 'y', 'u', 's', 'l', 'd', 'v'];
