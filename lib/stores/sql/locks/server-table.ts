@@ -15,6 +15,7 @@ import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
 import { Batcher } from './batcher.js';
 import { BlockedKeys } from './blocked-keys.js';
+import { holderOf, inspectShared } from './holder-list.js';
 import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
   Acquisition,
@@ -29,7 +30,6 @@ import type {
   Swap,
   Ticket,
 } from './lock-table.js';
-import { holderOf, inspectShared } from './shared-locks.js';
 
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<LeaseRequest, 'key' | 'owner'>;

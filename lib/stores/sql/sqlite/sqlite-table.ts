@@ -1,8 +1,8 @@
 import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
+import { holderOf, inspectShared } from '../locks/holder-list.js';
 import type { Acquisition, AttemptResult, KeyRow, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
-import { holderOf, inspectShared } from '../locks/shared-locks.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
