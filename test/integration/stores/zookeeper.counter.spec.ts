@@ -22,6 +22,7 @@ const COUNTERS = {
   'busy permits': END - 20,
   readers: END - 1,
   polled: END - 1,
+  repeated: END - 2,
   'lost reply': END,
   'held while stuck': STUCK,
   overtaken: STUCK - 1,
@@ -109,6 +110,18 @@ describe('the sequence counter of a key', () => {
       expect(await store.acquire(request('polled'))).toMatchObject({ acquired: false });
     }
     expect(sequenceOf(await append('polled'))).toBe(END + 1);
+  });
+
+  test('does not keep a repeated request from the place that it has', async () => {
+    const store = await open();
+    const hold = await take(store, 'repeated');
+    const controller = new AbortController();
+    const asked = request('repeated', { wait: true });
+    const interrupted = store.acquire({ ...asked, signal: controller.signal, onStatus: () => controller.abort() });
+    await expect(interrupted).rejects.toBeDefined();
+    expect(await store.acquire(request('repeated'))).toMatchObject({ acquired: false });
+    await hold.release();
+    expect(await store.acquire(asked)).toMatchObject({ acquired: true });
   });
 
   test('starts again if the reply with its last number was lost', async () => {

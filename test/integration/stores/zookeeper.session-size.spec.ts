@@ -4,7 +4,7 @@ import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { failureOf } from '../../support/failure.js';
 import { request, take } from '../../support/stores/requests.js';
-import { until } from '../../support/time.js';
+import { nextTurn, until } from '../../support/time.js';
 import {
   backend,
   children,
@@ -103,8 +103,28 @@ describe('the entries of a session', () => {
     backend.proxy.heal();
     expect(await fill(store)).toHaveLength(0);
     expect(await store.acquire(repeated!)).toMatchObject({ acquired: true });
-    for (const { key, owner } of abandoned) await store.abandon(key, owner);
+    for (const { key, owner } of [repeated!, ...abandoned]) await store.abandon(key, owner);
+    expect(await fill(store)).toHaveLength(10);
+  });
+
+  test('include a repeated request once, if its first attempt never arrived', async () => {
+    const store = await open({ connectionString: backend.url, root: longRoot(), sessionTimeout: '10s' });
+    const asked = request(newKey());
+    backend.proxy.blackHole();
+    const failed = failureOf(store.acquire(asked));
+    await nextTurn();
+    backend.proxy.cut();
+    await failed;
+    backend.proxy.heal();
+    expect(await store.acquire(asked)).toMatchObject({ acquired: true });
     expect(await fill(store)).toHaveLength(9);
+  });
+
+  test('make room for one when an entry is removed twice', async () => {
+    const store = await open({ root: longRoot() });
+    const [hold] = await fill(store);
+    await Promise.all([hold!.release(), store.abandon(hold!.key, hold!.owner)]);
+    expect(await fill(store)).toHaveLength(1);
   });
 
   test('do not include one that the server has refused', async () => {
