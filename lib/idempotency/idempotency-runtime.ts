@@ -265,7 +265,7 @@ export class IdempotencyRuntime {
       this.report(outcomeOfFailedWait(error, call.signal), idempotentCall);
       throw error;
     }
-    if (turn.state === 'completed') return this.decode(turn.response as string, recordKey, subject);
+    if (turn.state === 'completed') return this.decode(turn.response, recordKey, subject);
 
     const storeFailure = (): string =>
       lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
@@ -408,7 +408,7 @@ export class IdempotencyRuntime {
   }
 
   /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
-  private decode(content: string, key: string, subject: string): StoredOutcome {
+  private decode(content: unknown, key: string, subject: string): StoredOutcome {
     try {
       return this.codec.decode(content, key);
     } catch (error) {

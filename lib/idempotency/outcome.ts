@@ -1,6 +1,7 @@
 import * as common from '@nestjs/common';
 import { HttpException } from '@nestjs/common';
 import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../core/errors/index.js';
+import { isObject } from '../core/options/index.js';
 import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
 import { findNonData } from '../utils/plain-data.js';
@@ -37,6 +38,24 @@ export type StoredOutcome =
     }
   | StoredResponse
   | NotReplayable;
+
+/** Whether this release understands the content of a record. It ignores further fields. */
+export function isStoredOutcome(content: unknown): content is StoredOutcome {
+  if (!isObject(content)) return false;
+  const { kind, status, headers, body } = content as Readonly<Record<string, unknown>>;
+  switch (kind) {
+    case 'result':
+      return 'data' in content;
+    case 'exception':
+      return typeof status === 'number' && 'response' in content;
+    case 'response': {
+      const isBody = body === undefined || typeof body === 'string' || ArrayBuffer.isView(body);
+      return typeof status === 'number' && isObject(headers) && 'body' in content && isBody;
+    }
+    default:
+      return kind === 'not-replayable';
+  }
+}
 
 const NEST_EXPORTS = common as unknown as Readonly<Record<string, typeof HttpException | undefined>>;
 

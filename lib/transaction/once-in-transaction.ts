@@ -150,6 +150,7 @@ const enclosingCalls = new AsyncContext<
  *   `SERIALIZABLE`); retry the transaction
  * @throws LockUnavailableError when PostgreSQL's lock table, which holds the keys of all open transactions, is full;
  *   roll back, and commit in batches
+ * @throws IdempotencyNotReplayableError when the callback has run, but its record cannot be read
  * @throws any error of the callback; roll back, and a later call runs it again
  */
 export function onceInTransaction<T>(tx: SqlClient, key: string, body: () => T | Promise<T>): Promise<OnceResult<T>>;
@@ -281,8 +282,17 @@ function plainOrUndefined(result: unknown, key: string): unknown {
 }
 
 async function replay<T>(stored: string, key: string, codec: ResultCodec<T>): Promise<OnceResult<T, unknown>> {
+  return { first: false, result: await fromData(decode(stored, key), codec) };
+}
+
+/** An unreadable record still shows that the callback has run. */
+function decode(stored: string, key: string): unknown {
   if (stored === NOT_REPLAYABLE) throw new IdempotencyNotReplayableError(key, 'its result could not be serialized');
-  return { first: false, result: await fromData(deserialize(Buffer.from(stored, 'base64')), codec) };
+  try {
+    return deserialize(Buffer.from(stored, 'base64'));
+  } catch (error) {
+    throw new IdempotencyNotReplayableError(key, `its record cannot be read: ${(error as Error).message}`);
+  }
 }
 
 // PostgreSQL and MySQL

@@ -24,6 +24,7 @@ it('registers a record store with @nestjs/idempotency, and keeps it open until s
     const admin = new Redis(redis.url);
     await admin.config('SET', 'maxmemory', '100mb');
     await admin.config('SET', 'maxmemory-policy', 'allkeys-lru');
+    await admin.hset('idempotency:record:later', 'format', 2);
     await admin.quit();
     const warn = jest.spyOn(silent, 'warn');
     const store = provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: redis.url, commandTimeout: '10s' }));
@@ -36,6 +37,9 @@ it('registers a record store with @nestjs/idempotency, and keeps it open until s
     expect(await source.complete('k', 'one', { paid: true }, 60_000)).toBe(true);
     const completed = { state: 'completed', fingerprint: 'f', response: { paid: true } };
     expect(await source.acquire('k', 'two', 'f', 60_000)).toEqual(completed);
+    await expect(source.acquire('later', 'two', 'f', 60_000)).rejects.toMatchObject({
+      code: 'IDEMPOTENCY_NOT_REPLAYABLE',
+    });
     await app.close();
     await expect(source.acquire('k', 'two', 'f', 60_000)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
   } finally {

@@ -10,7 +10,10 @@ export type RecordState =
   | { readonly state: 'acquired' }
   /** Another run holds the key and has not completed. */
   | { readonly state: 'in-flight'; readonly fingerprint: string }
-  /** An earlier run has completed, and `response` is its stored result. */
+  /**
+   * An earlier run has completed, and `response` is its stored result. That is `undefined` if the record has a form
+   * that the store does not know.
+   */
   | { readonly state: 'completed'; readonly fingerprint: string; readonly response: unknown };
 
 /**

@@ -4,9 +4,11 @@ import { systemClock, type RecordStore } from '../../core/contract/index.js';
 import { NamedStore } from '../../core/engine/backend/named-store.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/backend/open-stores.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
+import { IdempotencyNotReplayableError } from '../../core/errors/index.js';
 import { MAX_KEY_LENGTH } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
 import { startupLog } from '../../nest/event-reporting.js';
+import { unknownFormat } from '../../utils/serialization/deserialize.js';
 
 /** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
 interface RecordSourceRegistry {
@@ -76,8 +78,15 @@ function recordName(key: string): string {
  */
 function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordStore {
   const requested = new Set<string>();
-  const acquire: RecordStore['acquire'] = (key, ...rest) =>
-    records.acquire(key, ...rest).catch((error: unknown) => Promise.reject(reportOutage(records, key, error)));
+  const acquire: RecordStore['acquire'] = async (key, ...rest) => {
+    const found = await records
+      .acquire(key, ...rest)
+      .catch((error: unknown) => Promise.reject(reportOutage(records, key, error)));
+    // That package would replay it as an empty response.
+    if (found.state === 'completed' && found.response === undefined)
+      throw new IdempotencyNotReplayableError(key, unknownFormat().message);
+    return found;
+  };
   const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
   return {
     name: records.name,

@@ -1,5 +1,6 @@
 import type { RecordState } from '../../core/contract/index.js';
 import { isObject, optionError } from '../../core/options/index.js';
+import { parseJson } from '../../utils/parse-json.js';
 
 /**
  * Returns the state of a live record that the caller does not own.
@@ -7,7 +8,7 @@ import { isObject, optionError } from '../../core/options/index.js';
  */
 export function recordState(owner: string | null | undefined, fingerprint: string, response: string): RecordState {
   if (owner !== null && owner !== undefined) return { state: 'in-flight', fingerprint };
-  return { state: 'completed', fingerprint, response: JSON.parse(response) as unknown };
+  return { state: 'completed', fingerprint, response: parseJson(response) };
 }
 
 /** The options of lock stores that record stores do not take. */

@@ -1,4 +1,5 @@
 import type { Document } from 'mongodb';
+import { types } from 'node:util';
 import {
   duplicable,
   leaseDeadline,
@@ -66,14 +67,20 @@ interface LockDocument {
   /** The token of the last grant. */
   readonly fence: number;
   readonly acquiredAt: Date;
-  readonly expiresAt: Date | null;
+  /** A date, unless the key is free or a later release holds it. */
+  readonly expiresAt?: unknown;
   /** The waiting processes, oldest first. An entry expires at `until`, unless its process polls again. */
   readonly waiters: readonly { readonly owner: string; readonly until: Date }[];
   /** The server's time of the command. It is not stored. */
   readonly now: Date;
+  /** Whether the key is held. It is not stored. */
+  readonly isLive: boolean;
 }
 
-const PROJECTION = { key: 1, owner: 1, label: 1, fence: 1, acquiredAt: 1, expiresAt: 1, waiters: 1, now: NOW };
+const PROJECTION = {
+  ...{ key: 1, owner: 1, label: 1, fence: 1, acquiredAt: 1, expiresAt: 1, waiters: 1 },
+  ...{ now: NOW, isLive: IS_LIVE },
+};
 
 const POLL_MS = { min: 10, max: 250 };
 
@@ -226,8 +233,9 @@ function startsWith(prefix: string): Document {
 }
 
 function inspectionOf(found: LockDocument): StoreInspection | undefined {
-  const { owner, label, fence, acquiredAt, expiresAt, waiters, now } = found;
-  if (!expiresAt || expiresAt <= now) return undefined;
+  const { owner, label, fence, acquiredAt, expiresAt, waiters, now, isLive } = found;
+  if (!isLive) return undefined;
+  if (!types.isDate(expiresAt)) return {};
   return {
     owner,
     label,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import Database from 'better-sqlite3';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { leaseDeadline, modeOf } from '../../../lib/core/contract/index.js';
+import { leaseDeadline } from '../../../lib/core/contract/index.js';
 import { sqliteRecords, type SqliteDriver, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
 import { until } from '../../support/time.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
@@ -86,13 +86,6 @@ describe('a lease in an SQLite file', () => {
     ageLeases(HOUR / 2);
     await hold(store, 'k', { owner });
     expect((await store.inspect('k'))!.remaining).toBeGreaterThan(HOUR / 2);
-  });
-
-  it('admits nobody if its list of holders cannot be read', async () => {
-    const store = await opened();
-    await hold(store, 'k', { mode: modeOf(2) });
-    stranger().exec('UPDATE distributed_lock SET holders = substr(holders, 1, 20)');
-    await expect(hold(store, 'k', { mode: modeOf(2) })).rejects.toThrow('holders of a shared lock cannot be read');
   });
 
   it('gets a larger token than all earlier ones, across keys and after the clock was set back', async () => {

@@ -6,6 +6,7 @@ import {
   type RecordWatch,
   type RetryListener,
 } from '../../../core/contract/index.js';
+import { parseJson } from '../../../utils/parse-json.js';
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { readRecordOptions } from '../../common/records.js';
@@ -34,7 +35,8 @@ export type RedisRecordsOptions = Pick<
 
 /**
  * Acquires a record. A record is a hash that has `owner` while its call is in flight and `response` afterwards.
- * `awaited` is set if another caller is waiting for the result.
+ * `awaited` is set if another caller is waiting for the result. A hash with neither is that of a later release, and
+ * counts as completed.
  *
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
@@ -49,23 +51,21 @@ const acquireScript = script(
       case 1:
         return { state: 'in-flight', fingerprint: textOf(fingerprint) };
       default:
-        return {
-          state: 'completed',
-          fingerprint: textOf(fingerprint),
-          response: JSON.parse(textOf(response)) as unknown,
-        };
+        return { state: 'completed', fingerprint: textOf(fingerprint), response: parseJson(textOf(response)) };
     }
   },
   `
 local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
-if found[3] then
-  return {2, found[2], found[3]}
+local fingerprint = found[2] or ARGV[2]
+-- An ACL need not allow EXISTS.
+if found[3] or (not found[1] and (found[2] or redis.pcall('EXISTS', KEYS[1]) == 1)) then
+  return {2, fingerprint, found[3] or ''}
 end
 if found[1] and found[1] ~= ARGV[1] then
   if not found[4] then
     redis.call('HSET', KEYS[1], 'awaited', 1)
   end
-  return {1, found[2], ''}
+  return {1, fingerprint, ''}
 end
 redis.call('HSET', KEYS[1], 'owner', ARGV[1], 'fingerprint', ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])

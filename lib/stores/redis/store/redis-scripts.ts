@@ -359,13 +359,14 @@ export const inspectSharedScript = script(
     const limits: number[] = [];
     const holders: StoreHolder[] = [];
     for (let index = 0; index + 1 < entries.length; index += 2) {
-      const [, expiry = '', limit = '', fence = '', label = ''] =
+      const owner = textOf(entries[index]);
+      const [known, expiry = '', limit = '1', fence = '', label = ''] =
         /^(\d+):(\d+):(\d+):(.*)$/s.exec(textOf(entries[index + 1])) ?? [];
       const remaining = Number(expiry) - now;
-      if (remaining <= 0) continue;
+      if (known && remaining <= 0) continue;
       limits.push(Number(limit) || Infinity);
       const age = Math.max(0, now - Number(fence) / 1_000);
-      holders.push({ owner: textOf(entries[index]), label: label || undefined, age, remaining, fence: BigInt(fence) });
+      holders.push(known ? { owner, label: label || undefined, age, remaining, fence: BigInt(fence) } : { owner });
     }
     holders.sort((a, b) => ((a.fence ?? 0n) < (b.fence ?? 0n) ? -1 : 1));
     return holders[0] && { ...holders[0], waiters: integerOf(waiters), holders, limit: Math.min(...limits) };

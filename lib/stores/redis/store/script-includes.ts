@@ -126,18 +126,24 @@ local function parse_holder(text)
   return expiry and {expiry = tonumber(expiry), limit = tonumber(limit), fence = fence, label = label}
 end
 
+-- An entry of a later release counts as an exclusive holder until the hash expires.
+local function unknown_holder(hash, now)
+  local remaining = redis.call('PTTL', hash)
+  return {expiry = now + (remaining < 0 and 2 ^ 40 or remaining + 1), limit = EXCLUSIVE, label = ''}
+end
+
 -- Takes a table whose keys are the caller's owners. Returns two values: the occupancy of the other owners, with their
--- first and last expiry and one of their labels, and the caller's entries by owner. Removes expired and malformed
--- holders.
+-- first and last expiry and one of their labels, and the caller's entries by owner. Removes expired holders.
 local function read_holders(hash, now, owners)
   local others, own = vacant(), {}
   others.last_expiry, others.label = now, ''
   local fields = redis.call('HGETALL', hash)
   for i = 1, #fields, 2 do
-    local owner, holder = fields[i], parse_holder(fields[i + 1])
-    if not holder or holder.expiry <= now then
+    local owner, known = fields[i], parse_holder(fields[i + 1])
+    local holder = known or unknown_holder(hash, now)
+    if holder.expiry <= now then
       redis.call('HDEL', hash, owner)
-    elseif owners[owner] then
+    elseif known and owners[owner] then
       own[owner] = holder
     else
       occupy(others, holder.limit)

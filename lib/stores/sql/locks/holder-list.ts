@@ -1,6 +1,6 @@
 // The column `holders`, which lists the holders of a shared lock or of permits as JSON.
 import type { HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
-import { LockStoreError } from '../../../core/errors/index.js';
+import { parseJson } from '../../../utils/parse-json.js';
 import type { KeyRow } from './lock-table.js';
 
 /** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
@@ -11,34 +11,42 @@ export interface Holder {
   readonly since: number;
   readonly until: number;
   readonly label: string;
+  /** The stored entry if it is not understood, to be written back as it is. */
+  readonly entry?: unknown;
 }
 
-type Row = Pick<KeyRow, 'now' | 'holders'>;
+type Row = Pick<KeyRow, 'now' | 'holders' | 'label' | 'remaining'>;
 
-export function liveHolders(state: Row): Holder[] {
-  if (state.holders === undefined) return [];
-  let entries: [string, number, number, number, string][];
-  try {
-    entries = JSON.parse(state.holders) as typeof entries;
-  } catch (cause) {
-    throw new LockStoreError('the holders of a shared lock cannot be read: is the column "holders" too short?', {
-      cause,
-    });
-  }
-  return entries
-    .map(([owner, limit, since, until, label]) => ({ owner, limit: limit || Infinity, since, until, label }))
-    .filter(({ until }) => until > state.now);
+/** A limit of 0 stands for no limit. */
+type Entry = readonly [owner: string, limit: number, since: number, until: number, label: string];
+
+const isEntry = (value: unknown): value is Entry =>
+  Array.isArray(value) && value.map((field) => typeof field).join() === 'string,number,number,number,string';
+
+/** Returns the holders of a row. An entry of a later release counts as an exclusive holder until the row expires. */
+export function liveHolders({ now, holders, label, remaining }: Row): Holder[] {
+  if (holders === undefined) return [];
+  return entriesOf(holders)
+    .map((entry, index): Holder => {
+      if (!isEntry(entry))
+        return { owner: `unknown-${index}`, limit: 1, since: now, until: now + remaining, label, entry };
+      const [owner, limit, since, until, ownLabel] = entry;
+      return { owner, limit: limit || Infinity, since, until, label: ownLabel };
+    })
+    .filter(({ until }) => until > now);
+}
+
+/** A column that is not a list of holders is one unknown entry. */
+function entriesOf(holders: string): unknown[] {
+  const entries = parseJson(holders);
+  return Array.isArray(entries) && entries.length > 0 ? entries : [holders];
 }
 
 export function formatHolders(holders: readonly Holder[]): string {
   return JSON.stringify(
-    holders.map(({ owner, limit, since, until, label }) => [
-      owner,
-      limit === Infinity ? 0 : limit,
-      since,
-      until,
-      label,
-    ]),
+    holders.map(({ owner, limit, since, until, label, entry }) =>
+      entry === undefined ? [owner, limit === Infinity ? 0 : limit, since, until, label] : entry,
+    ),
   );
 }
 

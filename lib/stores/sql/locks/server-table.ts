@@ -396,15 +396,15 @@ function refused(state: KeyState): Refused {
 }
 
 function readInspection(row: Values, codec: TextCodec): StoreInspection | undefined {
-  const { now, owner, label, age, remaining, fence } = row;
+  const { age, fence } = row;
   const waiters = readNumber(row['waiters'], 'waiters');
-  const holders = unlessNull(row['holders'], 'holders', readText);
-  if (holders !== undefined) return inspectShared({ holders, now: readNumber(now, 'now') }, waiters);
+  const state = readKeyRow(row, codec);
+  if (state.holders !== undefined) return inspectShared(state, waiters);
   return {
-    owner: readText(owner, 'owner'),
-    label: codec.decode(readText(label, 'label')),
+    owner: state.owner,
+    label: state.label,
     age: readNumber(age, 'age'),
-    remaining: readNumber(remaining, 'remaining'),
+    remaining: state.remaining,
     waiters,
     // Not every dialect stores the token in the row.
     fence: fence === undefined ? undefined : unlessNull(fence, 'fence', readBigint),

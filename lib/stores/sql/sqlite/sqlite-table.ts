@@ -185,7 +185,7 @@ function inspectionOf(
   { owner, label, holders, age, remaining, waiters, fence }: HeldRow,
   now: number,
 ): StoreInspection | undefined {
-  if (holders !== null) return inspectShared({ holders, now }, waiters);
+  if (holders !== null) return inspectShared({ holders, now, label, remaining }, waiters);
   return { owner, label, age, remaining, waiters, fence: BigInt(fence) };
 }
 
