@@ -20,6 +20,7 @@ import { checkCodec, fromData, toData, type ResultCodec } from '../core/result-c
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { keyHash, readableKey } from '../sql/key-hash.js';
 import { saysTransactionEnded, serverError, sqliteSays } from '../sql/library-errors.js';
+import { displayText } from '../sql/postgres-fragments.js';
 import { readText } from '../sql/results.js';
 import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
 import type { Row } from '../sql/tables/declaration.js';
@@ -311,7 +312,7 @@ interface RecordStatements {
 const POSTGRES: RecordStatements = {
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, key, result, expires_at)
-     VALUES (decode('${id}', 'hex'), convert_from(decode('${key}', 'hex'), 'UTF8'), '', clock_timestamp())
+     VALUES (decode('${id}', 'hex'), ${displayText(`'${key}'`)}, '', clock_timestamp())
      ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false`,
   read: (table, id) =>
     `SELECT result FROM ${table} WHERE id = decode('${id}', 'hex') AND result <> '' AND expires_at > clock_timestamp()`,

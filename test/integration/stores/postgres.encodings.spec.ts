@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { postgresRecords, postgresSchema, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { lockInTransaction } from '../../../lib/transaction/index.js';
+import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
 import { take } from '../../support/stores/requests.js';
@@ -53,6 +53,16 @@ describe.each([
     for (const key of TEXTS) {
       await lockInTransaction(first, key, { mode });
       await expect(lockInTransaction(second, key, { mode, wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+    }
+  });
+
+  it('runs a callback once in a transaction, for any key and result', async () => {
+    const tx = await connect();
+    await tx.query(postgresSchema({ feature: 'once' }).join(';'));
+    await tx.query('BEGIN');
+    for (const text of TEXTS) {
+      await onceInTransaction(tx, text, () => text);
+      expect(await onceInTransaction(tx, text, () => 'again')).toEqual({ first: false, result: text });
     }
   });
 });
