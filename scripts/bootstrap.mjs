@@ -78,8 +78,10 @@ function buildBetterSqlite3() {
   // With the headers of the running Node.js, node-gyp needs no download.
   const prefix = join(process.execPath, '../..');
   const headers = existsSync(join(prefix, 'include/node/node.h')) ? { npm_config_nodedir: prefix } : {};
-  if (run('npm rebuild better-sqlite3 --loglevel=silent', { JOBS: 'max', ...headers })) return;
-  console.error('Continuing without better-sqlite3. To see why it failed, run: npm rebuild better-sqlite3');
+  // The package's own install script, which .prebuild-installrc disables.
+  const command = 'npm explore better-sqlite3 -- "prebuild-install --no-version || node-gyp rebuild --release"';
+  if (run(`${command} >/dev/null 2>&1`, { JOBS: 'max', ...headers })) return;
+  console.error(`Continuing without better-sqlite3. To see why it failed, run: ${command}`);
 }
 
 const flag = { type: 'boolean' };

@@ -61,8 +61,8 @@ export function nodePackage(major: number): string {
 export const USER_ENVIRONMENT = { ...process.env, NODE_OPTIONS: undefined, NODE_PATH: undefined, NODE_ENV: undefined };
 
 /** Runs a program and returns its stdout. Rejects with its whole output if it fails. */
-export function run(program: string, args: readonly string[], cwd = process.cwd()): Promise<string> {
-  const options = { cwd, env: USER_ENVIRONMENT, maxBuffer: Infinity, timeout: TIMEOUT_MS };
+export function run(program: string, args: readonly string[], cwd = process.cwd(), env = {}): Promise<string> {
+  const options = { cwd, env: { ...USER_ENVIRONMENT, ...env }, maxBuffer: Infinity, timeout: TIMEOUT_MS };
   return new Promise((resolve, reject) => {
     execFile(program, args, options, (error, stdout) => {
       if (error) reject(new Error(`${error.message}\n${stdout}\nin ${cwd}`));
@@ -72,9 +72,9 @@ export function run(program: string, args: readonly string[], cwd = process.cwd(
 }
 
 // On Windows, npm is a shell script that execFile() cannot start.
-export function npm(args: readonly string[], cwd?: string): Promise<string> {
+export function npm(args: readonly string[], cwd?: string, env = {}): Promise<string> {
   const cli = process.env['npm_execpath'];
-  return cli ? run(process.execPath, [cli, ...args], cwd) : run('npm', args, cwd);
+  return cli ? run(process.execPath, [cli, ...args], cwd, env) : run('npm', args, cwd, env);
 }
 
 interface InstallOptions {

@@ -29,7 +29,8 @@ test('has no source maps, and no reference to one', () => {
   expect(packed(/^dist\//).filter((path) => readFileSync(path, 'utf8').includes('sourceMappingURL'))).toEqual([]);
 });
 
-// npm 11 warns about each of these, and other package managers ask for an approval.
+// npm 11 and 12 warn about each of these, and other package managers ask for an approval. For `prepare`, npm warns
+// unless the package comes from a registry, so the one that builds a Git dependency is in the workspace tools/demo.
 test('has no script that runs at installation', () => {
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: object };
   expect(Object.keys(scripts).filter((name) => /^(pre|post)?(install|prepare)$/.test(name))).toEqual([]);
