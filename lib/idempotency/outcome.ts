@@ -42,7 +42,7 @@ export type StoredOutcome =
 /** Whether this release understands the content of a record. It ignores further fields. */
 export function isStoredOutcome(content: unknown): content is StoredOutcome {
   if (!isObject(content)) return false;
-  const { kind, status, headers, body } = content as Readonly<Record<string, unknown>>;
+  const { kind, status, headers, body } = content;
   switch (kind) {
     case 'result':
       return 'data' in content;

@@ -183,7 +183,7 @@ class Reader {
   }
 
   #byte(): number {
-    return this.bytes[this.#skip(1)]!;
+    return this.bytes[this.#skip(1)] ?? 0;
   }
 
   /** Returns the offset of the next `size` bytes, and moves behind them. */

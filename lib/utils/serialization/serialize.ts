@@ -1,4 +1,4 @@
-import { bytesOf, typeOf } from '../plain-data.js';
+import { typeOf } from '../plain-data.js';
 import { HEADER, REGEXP_FLAGS, Tag, VERSION, VIEW_TYPES } from './wire-format.js';
 
 /** Up to this length, a loop copies a string faster than a call into the runtime. */
@@ -38,29 +38,22 @@ class Writer {
 
   #object(object: object): void {
     const id = this.#ids.get(object);
-    if (id !== undefined) return this.#tagged(Tag.Reference, id);
-    this.#ids.set(object, this.#ids.size);
-    if (ArrayBuffer.isView(object)) {
-      this.#tagged(Tag.View, VIEW_TYPES.indexOf(Buffer.isBuffer(object) ? 'Buffer' : typeOf(object)));
-      return this.#binary(object);
+    if (id !== undefined) {
+      this.#tagged(Tag.Reference, id);
+      return;
     }
-    switch (typeOf(object)) {
-      case 'Array':
-        return this.#array(object as unknown[]);
-      case 'Date':
-        return this.#double(Tag.Date, (object as Date).getTime());
-      case 'RegExp':
-        return this.#regExp(object as RegExp);
-      case 'Map':
-        return this.#collection(Tag.Map, [...(object as Map<unknown, unknown>)].flat(), Tag.MapEnd);
-      case 'Set':
-        return this.#collection(Tag.Set, [...(object as Set<unknown>)], Tag.SetEnd);
-      case 'ArrayBuffer':
-        this.#byte(Tag.ArrayBuffer);
-        return this.#binary(object);
-      default:
-        this.#byte(Tag.Object);
-        return this.#properties(object, Object.keys(object), Tag.ObjectEnd);
+    this.#ids.set(object, this.#ids.size);
+    const type = typeOf(object);
+    if (type === 'Array') this.#array(object as unknown[]);
+    else if (type === 'Date') this.#double(Tag.Date, (object as Date).getTime());
+    else if (type === 'RegExp') this.#regExp(object as RegExp);
+    else if (type === 'Map') this.#collection(Tag.Map, [...(object as Map<unknown, unknown>)].flat(), Tag.MapEnd);
+    else if (type === 'Set') this.#collection(Tag.Set, [...(object as Set<unknown>)], Tag.SetEnd);
+    else if (type === 'ArrayBuffer') this.#arrayBuffer(object as ArrayBuffer);
+    else if (ArrayBuffer.isView(object)) this.#view(object, Buffer.isBuffer(object) ? 'Buffer' : type);
+    else {
+      this.#byte(Tag.Object);
+      this.#properties(object, Object.keys(object), Tag.ObjectEnd);
     }
   }
 
@@ -140,10 +133,15 @@ class Writer {
     this.#raw(magnitude);
   }
 
-  #binary(object: object): void {
-    const bytes = bytesOf(object)!;
-    this.#varint(bytes.length);
-    this.#raw(bytes);
+  #arrayBuffer(buffer: ArrayBuffer): void {
+    this.#tagged(Tag.ArrayBuffer, buffer.byteLength);
+    this.#raw(new Uint8Array(buffer));
+  }
+
+  #view({ buffer, byteOffset, byteLength }: ArrayBufferView, type: string): void {
+    this.#tagged(Tag.View, VIEW_TYPES.indexOf(type));
+    this.#varint(byteLength);
+    this.#raw(new Uint8Array(buffer, byteOffset, byteLength));
   }
 
   #tagged(tag: number, number: number): void {

@@ -179,7 +179,7 @@ const running = new Map<string, Promise<unknown>>();
 const outcomeOf = (call: Promise<unknown>): Promise<string> =>
   call.then(
     (result) => inspect(result, { depth: null }),
-    (error: Error & { code?: string }) => error.code ?? String(error),
+    (error: unknown) => (error as { code?: string }).code ?? String(error),
   );
 
 function keep(lock: Lock): string {

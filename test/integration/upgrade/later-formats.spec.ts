@@ -1,4 +1,4 @@
-// After a rollback, this release meets data in forms that it does not know. The specs of etcd and ZooKeeper have theirs.
+// After a rollback, this release meets data in unknown forms. The specs of etcd and ZooKeeper cover those stores.
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Post } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
