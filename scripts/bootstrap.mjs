@@ -16,8 +16,8 @@ process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 const SQLITE_ADDON = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
 
 const readJson = (file) => JSON.parse(readFileSync(file, 'utf8'));
-const run = (command, env) =>
-  spawnSync(command, { shell: true, stdio: ['ignore', 2, 2], env: { ...process.env, ...env } }).status === 0;
+const run = (command, env, output = 2) =>
+  spawnSync(command, { shell: true, stdio: ['ignore', output, output], env: { ...process.env, ...env } }).status === 0;
 
 function fail(message) {
   console.error(message);
@@ -80,7 +80,7 @@ function buildBetterSqlite3() {
   const headers = existsSync(join(prefix, 'include/node/node.h')) ? { npm_config_nodedir: prefix } : {};
   // The package's own install script, which .prebuild-installrc disables.
   const command = 'npm explore better-sqlite3 -- "prebuild-install --no-version || node-gyp rebuild --release"';
-  if (run(`${command} >/dev/null 2>&1`, { JOBS: 'max', ...headers })) return;
+  if (run(command, { JOBS: 'max', ...headers }, 'ignore')) return;
   console.error(`Continuing without better-sqlite3. To see why it failed, run: ${command}`);
 }
 
