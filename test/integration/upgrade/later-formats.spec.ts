@@ -178,6 +178,15 @@ if (hasServer('redis')) {
       const read = async () => redis.hgetall(await name());
       await expectDone(redisRecords({ url: server().url, ...TIMEOUTS }), rewrite, read);
     });
+
+    it('a record with a fingerprint is done for a user who may not run EXISTS', async () => {
+      const { redis } = await connect();
+      await redis.call('ACL', 'SETUSER', 'app', 'on', '>password', '~*', '&*', '+@all', '-exists');
+      await redis.hset('idempotency:record:later', { fingerprint: 'f', outcome: 'paid' });
+      const records = await opened(redisRecords({ url: server().url.replace('//', '//app:password@'), ...TIMEOUTS }));
+      expect(await records.acquire('new', 'owner', 'f', NEVER)).toEqual({ state: 'acquired' });
+      expect(await records.acquire('later', 'owner', 'f', NEVER)).toEqual({ state: 'completed', fingerprint: 'f' });
+    });
   });
 }
 
