@@ -74,13 +74,8 @@ export interface ServerDdl<O extends SqlObject = SqlObject> extends Ddl<O> {
   quote(set: Pick<TableSet, 'schema'>, name: string): string;
   /** Looks an object up in the catalog. It neither fails nor waits if the object is missing or locked. */
   find(query: Query, set: TableSet, object: Pick<O, 'kind' | 'name'>): Promise<Found | undefined>;
-  /** Reports a privilege that the role lacks on an existing object, or a column that is missing or unsuitable. */
-  probe(query: Query, set: TableSet, object: O): Promise<Unusable | undefined>;
-}
-
-interface Unusable {
-  readonly fault: TableFault;
-  readonly problem: string;
+  /** Returns the problem if the role lacks a privilege on an existing object, or if the object lacks a column. */
+  probe(query: Query, set: TableSet, object: O): Promise<string | undefined>;
 }
 
 interface Found {

@@ -64,7 +64,7 @@ export async function ensureTables(
     for (const object of missing) await findObject(ddl, query, user, object);
   }
   for (const object of objects) {
-    const found = await explained(ddl.probe(query, set, object), `cannot use ${at([object])}`);
-    if (found) throw tableError(user, found.fault, `${found.problem} at ${address}`);
+    const problem = await explained(ddl.probe(query, set, object), `cannot use ${at([object])}`);
+    if (problem !== undefined) throw tableError(user, 'denied', `${problem} at ${address}`);
   }
 }

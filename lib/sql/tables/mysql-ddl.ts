@@ -1,7 +1,6 @@
-import { MEDIUMTEXT_BYTES } from '../mysql-fragments.js';
 import { readNumber, readText, unlessNull } from '../results.js';
 import { DEFAULT_TABLES } from '../table-names.js';
-import { READ_WRITE, table, tableBody, type Query, type ServerDdl, type Table, type TableSet } from './declaration.js';
+import { READ_WRITE, table, tableBody, type ServerDdl, type Table, type TableSet } from './declaration.js';
 
 // Keys are compared only by their hash.
 const ID = `BINARY(32) NOT NULL PRIMARY KEY COMMENT 'SHA-256 of the key'`;
@@ -108,33 +107,6 @@ function literal(text: string): string {
   return /^[\w.-]*$/.test(text) ? `'${text}'` : `X'${Buffer.from(text).toString('hex')}'`;
 }
 
-/** Returns the condition for the rows of a table in `information_schema`. */
-function isTable({ schema }: TableSet, name: string): string {
-  return `table_schema = ${schema === undefined ? 'DATABASE()' : literal(schema)} AND table_name = '${name}'`;
-}
-
-const TEXT_SIZES: Partial<Record<string, number>> = { MEDIUMTEXT: MEDIUMTEXT_BYTES, LONGTEXT: 2 ** 32 - 1 };
-
-/**
- * Describes a text column that holds less than its definition, as after a hand-written migration. The server would
- * refuse some values, or outside strict mode, cut them or replace their characters without an error.
- */
-async function findNarrowColumn(query: Query, set: TableSet, { name, columns }: Table): Promise<string | undefined> {
-  const rows = await query(
-    'SELECT column_name AS name, character_maximum_length AS size, character_set_name AS charset ' +
-      `FROM information_schema.columns WHERE ${isTable(set, name)} AND character_set_name IS NOT NULL`,
-  );
-  for (const row of rows) {
-    const column = readText(row['name'], 'name');
-    const [type, length] = /^(?:VARCHAR\((\d+)\)|\w+TEXT)/.exec(columns[column] ?? '') ?? [];
-    if (type === undefined) continue;
-    const isShort = readNumber(row['size'], 'size') < (TEXT_SIZES[type] ?? Number(length));
-    if (isShort || readText(row['charset'], 'charset') !== 'utf8mb4')
-      return `the column ${column} needs the type ${type} in utf8mb4, or it would cut or damage values in ${quote(set, name)}`;
-  }
-  return undefined;
-}
-
 /** Returns the problem and its fix if one of the engines of a table is not InnoDB. */
 export function engineHazard(name: string, engines: readonly string[]): string | undefined {
   const other = engines.find((engine) => engine !== 'InnoDB');
@@ -171,9 +143,11 @@ export const mysqlDdl: ServerDdl<Table> = {
 
   // A table on which the user has no privilege is not listed. One query for each table: MariaDB opens only that table
   // for an equality condition, but all tables of the database for an IN list.
-  async find(query, set, { name }) {
+  async find(query, { schema }, { name }) {
+    const database = schema === undefined ? 'DATABASE()' : literal(schema);
     const [row] = await query(
-      `SELECT COUNT(*) AS found, GROUP_CONCAT(engine) AS engines FROM information_schema.tables WHERE ${isTable(set, name)}`,
+      'SELECT COUNT(*) AS found, GROUP_CONCAT(engine) AS engines FROM information_schema.tables ' +
+        `WHERE table_schema = ${database} AND table_name = '${name}'`,
     );
     if (readNumber(row?.['found'], 'found') === 0) return undefined;
     // A view has no engine, and a temporary table that hides another adds a second one.
@@ -182,8 +156,7 @@ export const mysqlDdl: ServerDdl<Table> = {
   },
 
   // The catalog does not show privileges that come from roles, so statements without effect test them.
-  async probe(query, set, object) {
-    const { name, columns, privileges = READ_WRITE } = object;
+  async probe(query, set, { name, columns, privileges = READ_WRITE }) {
     const table = quote(set, name);
     const names = Object.keys(columns);
     const list = names.join(', ');
@@ -191,7 +164,6 @@ export const mysqlDdl: ServerDdl<Table> = {
     await query(`INSERT INTO ${table} (${list}) SELECT ${list} FROM ${table} AS present WHERE FALSE${update}`);
     // sql_safe_updates requires a condition on a key. The first column is the primary key, and no row has this value.
     await query(`DELETE FROM ${table} WHERE ${names[0]} = '0'`);
-    const problem = await findNarrowColumn(query, set, object);
-    return problem === undefined ? undefined : { fault: 'mismatch', problem };
+    return undefined;
   },
 };

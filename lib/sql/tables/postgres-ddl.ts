@@ -244,7 +244,7 @@ $lock$`,
     );
     const name = quote(set, object.name);
     const lacking = rows.map((row) => readText(row['privilege'], 'privilege'));
-    if (lacking.length > 0) return { fault: 'denied', problem: `the role lacks ${lacking.join(', ')} on ${name}` };
+    if (lacking.length > 0) return `the role lacks ${lacking.join(', ')} on ${name}`;
     if (object.kind === 'TABLE') await query(`SELECT ${Object.keys(object.columns).join(', ')} FROM ${name} LIMIT 0`);
     return undefined;
   },

@@ -93,18 +93,3 @@ describe('a value above 16 MB', () => {
     for (const hold of holds) expect(await hold.release()).toBe(true);
   });
 });
-
-it.each([
-  ['records', 'idempotency_record MODIFY response TEXT', mysqlRecords],
-  ['records', 'idempotency_record MODIFY response LONGTEXT CHARACTER SET utf8mb3', mysqlRecords],
-  ['locks', 'distributed_lock MODIFY lock_key VARCHAR(191) NOT NULL', mysqlStore],
-  ['locks', 'distributed_lock MODIFY holders TEXT', mysqlStore],
-  ['locks', 'distributed_lock MODIFY label VARCHAR(255) CHARACTER SET latin1 NOT NULL', mysqlStore],
-] as const)('the store of %s refuses to start after ALTER TABLE %s', async (feature, change, create) => {
-  await admin.query(`${mysqlSchema({ feature }).join(';')}; ALTER TABLE ${change}`);
-
-  await expect(open(create(options))).rejects.toMatchObject({
-    code: 'LOCK_OPTIONS',
-    message: expect.stringMatching(`the column ${change.split(' ')[2]} .* in utf8mb4.* make it match mysqlSchema`),
-  });
-});
