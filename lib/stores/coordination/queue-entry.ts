@@ -53,11 +53,6 @@ export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unk
   }
 }
 
-/** Whether the fields are exactly the named strings. Any other field may restrict who can share the key. */
-export function hasExactly(fields: Readonly<Record<string, unknown>>, names: readonly string[]): boolean {
-  return Object.keys(fields).length === names.length && names.every((name) => typeof fields[name] === 'string');
-}
-
 /** Returns the holder information that waiters are given about an entry. */
 export function holderIn(value: Buffer | undefined): HolderInfo | undefined {
   const { label } = parseEntryValue(value);

@@ -183,24 +183,20 @@ test('a listing has exactly the keys of its root, which may be nested or not ASC
 
 describe('an entry of a later release', () => {
   const owner = newOwner();
-  const value = '{"label":"web-9","key":"key"}';
 
   test.each([
-    ['another name', `v2~${owner}-0000000000`, value],
-    ['no sequence number', 'v2', value],
-    ['a number that is no sequence number', 'v2-1800000000', value],
-    ['an unknown limit', `${owner}-w5-0000000000`, value],
-    ['a limit with a leading zero', `${owner}-00-0000000000`, value],
-    ['an overflowing limit', `${owner}-${'9'.repeat(400)}-0000000000`, value],
-    ['a value that is no JSON', `${owner}-0-0000000000`, 'v2'],
-    ['no value', `${owner}-0-0000000000`, undefined],
-    ['an unknown field', `${owner}-5-0000000000`, '{"label":"web-9","key":"key","weight":5}'],
-  ])('with %s holds the key alone until it leaves', async (_, name, data) => {
+    ['another name', `v2~${owner}-0000000000`],
+    ['no sequence number', 'v2'],
+    ['a number that is no sequence number', 'v2-1800000000'],
+    ['an unknown limit', `${owner}-w5-0000000000`],
+    ['a limit with a leading zero', `${owner}-00-0000000000`],
+    ['an overflowing limit', `${owner}-${'9'.repeat(400)}-0000000000`],
+  ])('with %s holds the key alone until it leaves', async (_, name) => {
     const root = newRoot();
     const store = await open({ root });
     const path = `${root}/${keyNode('key')}/${name}`;
     await create(`${root}/${keyNode('key')}`);
-    await create(path, data);
+    await create(path, '{"label":"web-9","key":"key"}');
     for (const limit of [1, 5, Infinity]) {
       expect(await store.acquire(request('key', { mode: modeOf(limit) }))).toMatchObject({ acquired: false });
     }
@@ -242,19 +238,14 @@ describe('an entry of a later release', () => {
     await take(store, key, { mode: SHARED });
   });
 
-  test('costs a shared lock one read of each entry of another process', async () => {
-    const [root, key] = [newRoot(), newKey()];
-    const own = await client();
-    const reads: string[] = [];
-    const getData = (path: string, watcher: unknown, done: unknown): void => {
-      if (!watcher) reads.push(path);
-      (own.getData as (...all: unknown[]) => void)(path, watcher, done);
-    };
-    const store = await open({ client: Object.create(own, { getData: { value: getData } }) as Client, root });
-    const other = await open({ root });
-    for (let count = 0; count < 3; count += 1) await take(other, key, { mode: modeOf(20) });
-    await Promise.all(Array.from({ length: 10 }, () => take(store, key, { mode: modeOf(20) })));
-    expect(reads).toHaveLength(3);
+  test('counts as the permit that its name describes, whatever its value', async () => {
+    const root = newRoot();
+    const store = await open({ root });
+    await create(`${root}/${keyNode('key')}`);
+    await create(`${root}/${keyNode('key')}/${owner}-2-0000000000`, 'v2');
+    await take(store, 'key', { mode: modeOf(2) });
+    expect(await store.acquire(request('key', { mode: modeOf(2) }))).toMatchObject({ acquired: false });
+    expect(await listed(store)).toEqual(['key']);
   });
 });
 

@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
-import { fieldsOf, hasExactly, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
+import { fieldsOf, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
 export interface KeyRange {
@@ -68,9 +68,10 @@ export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait
 
 /** Returns an entry's holder limit. An entry that is not understood, such as one of a later release, is exclusive. */
 export function limitOf({ key: name, value }: { readonly key: Buffer; readonly value: Buffer }): number {
-  const { limit, ...fields } = fieldsOf(value);
+  const { key, owner, label, limit, ...others } = fieldsOf(value);
   if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 0) return 1;
-  const isUnderstood =
-    /\/[0-9a-f]{64}\/\d+\.\d+\.\d+$/.test(String(name)) && hasExactly(fields, ['key', 'owner', 'label']);
-  return isUnderstood ? limit || Infinity : 1;
+  // Any other field may restrict who can share the key.
+  const hasKnownFields =
+    Object.keys(others).length === 0 && [key, owner, label].every((each) => typeof each === 'string');
+  return hasKnownFields && /\/[0-9a-f]{64}\/\d+\.\d+\.\d+$/.test(String(name)) ? limit || Infinity : 1;
 }

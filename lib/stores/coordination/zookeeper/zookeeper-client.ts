@@ -15,7 +15,6 @@ import {
   type Phase,
 } from './node-zookeeper-client-internals.js';
 import type { RawClient } from './zookeeper-driver.js';
-import { EntryLimits } from './zookeeper-limits.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 import { ZookeeperRequests } from './zookeeper-requests.js';
 import { ZookeeperWatches } from './zookeeper-watches.js';
@@ -47,7 +46,6 @@ export type Using<T> = (connection: ZookeeperConnection) => Promise<T>;
 export class ZookeeperConnection {
   readonly requests: ZookeeperRequests;
   readonly watches: ZookeeperWatches;
-  readonly limits: EntryLimits;
   /** Whether the store created the client and must close it. */
   readonly owned: boolean;
   readonly chroot: string;
@@ -76,7 +74,6 @@ export class ZookeeperConnection {
     this.chroot = chrootOf(client);
     this.requests = new ZookeeperRequests(client, address, settings);
     this.watches = new ZookeeperWatches(this.requests);
-    this.limits = new EntryLimits(this.requests);
     client.on('state', this.#onState);
     this.#stopWatchingPhase = onPhase(client, (phase) => this.#phaseChanged(phase));
     if (this.owned) {

@@ -11,7 +11,6 @@ import { blockersOf, holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
 import { holderIn, parseEntryValue, type Entry } from '../queue-entry.js';
-import type { ZookeeperConnection } from './zookeeper-client.js';
 import { ZookeeperEntries, type EntryNode } from './zookeeper-entries.js';
 import { toLockError, unlessGone } from './zookeeper-errors.js';
 import { KeyNodes } from './zookeeper-key-nodes.js';
@@ -83,7 +82,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
         await this.leave(request.owner);
         continue;
       }
-      if (queue) return this.#entered(connection, request, entry, queue);
+      if (queue) return this.#entered(requests, request, entry, queue);
       const position = await this.poll(session, request, entry);
       if (position.kind !== 'gone') return { entry, position };
     }
@@ -98,7 +97,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return this.#sessions.reading(session, async (connection) => {
       const { requests } = connection;
       const [exists, queue] = await Promise.all([this.#entries.read(connection, node), requests.queue(node.parent)]);
-      return exists ? positionOf(requests, node, queue, await blockersIn(connection, node, queue)) : { kind: 'gone' };
+      return exists ? positionOf(requests, node, queue) : { kind: 'gone' };
     });
   }
 
@@ -120,16 +119,16 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   inspect(key: string): Promise<StoreInspection | undefined> {
-    return this.#sessions.reading(undefined, (connection) => inspect(connection, this.#keyNodes.pathOf(key)));
+    return this.#sessions.reading(undefined, ({ requests }) => inspect(requests, this.#keyNodes.pathOf(key)));
   }
 
   list(request: ListRequest): Promise<ListedKey[]> {
-    return this.#sessions.reading(undefined, async (connection) => {
+    return this.#sessions.reading(undefined, async ({ requests }) => {
       const listed: ListedKey[] = [];
-      for (const parent of await this.#keyNodes.all(connection.requests)) {
-        const key = await keyOf(connection.requests, parent);
+      for (const parent of await this.#keyNodes.all(requests)) {
+        const key = await keyOf(requests, parent);
         if (key === undefined || !isListed(key, request)) continue;
-        const seen = await inspect(connection, parent);
+        const seen = await inspect(requests, parent);
         if (seen !== undefined) listed.push({ ...seen, key });
         if (listed.length === request.limit) break;
       }
@@ -138,10 +137,9 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 
   async forceRelease(key: string): Promise<boolean> {
-    const connection = await this.#sessions.ready();
-    const { requests } = connection;
+    const { requests } = await this.#sessions.ready();
     const parent = this.#keyNodes.pathOf(key);
-    const holders = await holdersOf(connection, parent, await requests.freshQueue(parent));
+    const holders = holdersOf(await requests.freshQueue(parent));
     const removed = await Promise.all(holders.map(({ name }) => requests.remove(`${parent}/${name}`)));
     return removed.includes(true);
   }
@@ -152,53 +150,33 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
 
   /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
   async #entered(
-    connection: ZookeeperConnection,
+    requests: ZookeeperRequests,
     request: EntryRequest,
     entry: EntryNode,
     queue: readonly EntryName[],
   ): Promise<Entered> {
-    const { requests } = connection;
-    const ahead = await blockersIn(connection, entry, queue);
-    if (!request.wait && ahead?.length !== 0) {
+    if (!request.wait && !holdersOf(queue).some(({ name }) => name === entry.id)) {
       const [holder] = await Promise.all([holderOf(requests, entry.parent, queue), this.leave(request.owner)]);
       return { entry: undefined, holder };
     }
-    return { entry, position: await positionOf(requests, entry, queue, ahead) };
+    return { entry, position: await positionOf(requests, entry, queue) };
   }
 }
 
 /** Returns the entries that hold the key. */
-async function holdersOf(
-  { limits }: ZookeeperConnection,
-  parent: string,
-  queue: readonly EntryName[],
-): Promise<readonly EntryName[]> {
-  const front = (entries: readonly EntryName[]): EntryName[] =>
-    entries.slice(0, holdersIn(entries.map(({ limit }) => limit)));
-  return front(await limits.confirm(parent, front(queue)));
-}
-
-/** Returns the names of the entries that block an entry, or `undefined` if it is not in the queue. */
-async function blockersIn(
-  { limits }: ZookeeperConnection,
-  { id, parent }: EntryNode,
-  queue: readonly EntryName[],
-): Promise<string[] | undefined> {
-  const index = queue.findIndex(({ name }) => name === id);
-  const limit = queue[index]?.limit;
-  if (limit === undefined) return undefined;
-  // `limit` entries ahead are enough to block this one, so earlier ones need not be confirmed.
-  const ahead = queue.slice(Math.max(0, index - limit), index);
-  return blockersOf(limit === 1 ? ahead : await limits.confirm(parent, ahead), limit).map(({ name }) => name);
+function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
+  return queue.slice(0, holdersIn(queue.map(({ limit }) => limit)));
 }
 
 async function positionOf(
   requests: ZookeeperRequests,
-  { parent }: EntryNode,
+  { id, parent }: EntryNode,
   queue: readonly EntryName[],
-  ahead: readonly string[] | undefined,
 ): Promise<QueuePosition> {
-  if (ahead === undefined) return { kind: 'gone' };
+  const index = queue.findIndex(({ name }) => name === id);
+  const own = queue[index];
+  if (own === undefined) return { kind: 'gone' };
+  const ahead = blockersOf(queue.slice(0, index), own.limit).map(({ name }) => name);
   if (ahead.length === 0) return { kind: 'first' };
   return { kind: 'behind', ahead, holder: await holderOf(requests, parent, queue) };
 }
@@ -222,11 +200,10 @@ async function keyOf(requests: ZookeeperRequests, parent: string): Promise<strin
   return undefined;
 }
 
-async function inspect(connection: ZookeeperConnection, parent: string): Promise<StoreInspection | undefined> {
-  const { requests } = connection;
+async function inspect(requests: ZookeeperRequests, parent: string): Promise<StoreInspection | undefined> {
   for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
     const queue = await requests.freshQueue(parent);
-    const entries = await holdersOf(connection, parent, queue);
+    const entries = holdersOf(queue);
     const nodes = await Promise.all(entries.map(({ name }) => unlessGone(requests.data(`${parent}/${name}`))));
     const holders = nodes.flatMap((node, index): StoreHolder[] => {
       if (!node) return [];

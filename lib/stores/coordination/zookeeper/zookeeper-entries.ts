@@ -98,7 +98,6 @@ export class ZookeeperEntries implements SessionListener {
     // Registered before the request is sent, because the node may exist even if no reply arrives.
     const state = new ZookeeperEntryState(key, undefined, reserve(connection, prefix));
     this.#states.set(owner, state);
-    if (request.mode.limit > 1) connection.limits.trust(owner);
     const [made, appended, listed] = await Promise.allSettled([
       this.keyNodes.make(parent, connection),
       requests.append(prefix, entryValue(label, key)),

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
-import { fieldsOf, hasExactly, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
+import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /**
  * The first sequence number that gives an entry no place in its queue. The server's counter sticks at 2^31 - 1: it then
@@ -36,10 +36,6 @@ export function isKeyNode(name: string): boolean {
 /** Serializes an entry's data, which is read by operators and by `inspect()`. */
 export function entryValue(label: string, key: string): Buffer {
   return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_STORED_KEY_LENGTH) }));
-}
-
-export function isEntryValue(value: Buffer | undefined): boolean {
-  return hasExactly(fieldsOf(value), ['label', 'key']);
 }
 
 export function parseEntryName(name: string): EntryName {
