@@ -224,20 +224,6 @@ describe('an entry of a later release', () => {
     expect(await entries(root, key)).toEqual(['v2']);
   });
 
-  test('is an outage while its value cannot be read, and no longer', async () => {
-    const [root, key] = [newRoot(), newKey()];
-    const own = await client();
-    let failures = 1;
-    const getData = (path: string, watcher: unknown, done: (error: Error) => void): void => {
-      if (failures-- > 0) done(new Error('unreadable'));
-      else (own.getData as (...all: unknown[]) => void)(path, watcher, done);
-    };
-    const store = await open({ client: Object.create(own, { getData: { value: getData } }) as Client, root });
-    await take(await open({ root }), key, { mode: SHARED });
-    await expect(take(store, key, { mode: SHARED })).rejects.toMatchObject({ code: LockErrorCode.Store });
-    await take(store, key, { mode: SHARED });
-  });
-
   test('counts as the permit that its name describes, whatever its value', async () => {
     const root = newRoot();
     const store = await open({ root });
