@@ -86,8 +86,9 @@ describe('the entries of a session', () => {
     expect(await fill(store)).toHaveLength(1);
     await other.forceRelease('lost');
     await until(() => lost.signal.aborted);
+    expect(await fill(store)).toHaveLength(1);
     await lost.release();
-    await until(async () => (await fill(store)).length === 1);
+    expect(await fill(store)).toHaveLength(0);
   });
 
   test('include those in flight and those of unknown outcome', async () => {

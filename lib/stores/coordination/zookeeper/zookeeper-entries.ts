@@ -200,7 +200,10 @@ export class ZookeeperEntries implements SessionListener {
         (exists) => {
           if (exists || state.leaving) return;
           const hold = this.sessions.current?.holds.get(node.owner);
-          if (hold?.entry === node) hold.lose(new Error('its node was deleted by forceRelease() or by another client'));
+          if (hold?.entry !== node) return;
+          // The application may never release a lock that it has lost.
+          state.free();
+          hold.lose(new Error('its node was deleted by forceRelease() or by another client'));
         },
         () => this.#watchLater(node),
       );
