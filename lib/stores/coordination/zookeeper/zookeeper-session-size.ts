@@ -28,8 +28,8 @@ export function reserve({ client, sessionId, chroot, address }: ZookeeperConnect
   if (size.bytes + bytes > MAX_BYTES) {
     throw new LockStoreError(
       `zookeeper at ${address}: this session's locks, waits and job claims have reached the limit of ${MAX_BYTES / 1_000} kB of node paths, ` +
-        'because the end of a larger session can stop the servers. Further keys are refused until some are released. ' +
-        'Hold fewer keys at a time, or spread the work over more processes',
+        'because the end of a larger session can stop the servers. Further keys are refused until locks are released or claims expire. ' +
+        'Hold fewer keys at a time, run fewer jobs in each tick, or spread the work over more processes',
     );
   }
   size.bytes += bytes;
