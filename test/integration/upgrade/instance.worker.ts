@@ -184,7 +184,7 @@ const outcomeOf = (call: Promise<unknown>): Promise<string> =>
 
 function keep(lock: Lock): string {
   held.set(lock.key, lock);
-  return String(lock.fencingToken);
+  return locks.guarantees().fencing === 'none' ? 'no token' : String(lock.fencingToken);
 }
 
 const methods = {
