@@ -4,6 +4,9 @@ import { HEADER, REGEXP_FLAGS, Tag, VERSION, VIEW_TYPES } from './wire-format.js
 /** Version 16 differs only in allowing buffers above 4 GB. */
 const READABLE_VERSIONS: readonly unknown[] = [VERSION, 16];
 
+/** V8 copies a slice of up to this length. A longer one would keep its whole record in memory. */
+const MAX_COPIED_SLICE = 12;
+
 /**
  * Reads what `serialize()` has written, or `v8.serialize()` in release 0.1.0.
  *
@@ -27,8 +30,12 @@ class Reader {
   /** Starts after the header and the version. */
   #offset = 2;
   readonly #objects: object[] = [];
+  /** The bytes as a string. A slice of it is much faster than a call into the runtime. */
+  readonly #characters: string;
 
-  constructor(private readonly bytes: Buffer) {}
+  constructor(private readonly bytes: Buffer) {
+    this.#characters = bytes.toString('latin1');
+  }
 
   read(): unknown {
     const data = this.#value();
@@ -39,9 +46,9 @@ class Reader {
   #value(): unknown {
     switch (this.#tag()) {
       case Tag.Latin1String:
-        return this.#string('latin1');
+        return this.#latin1String();
       case Tag.Utf16String:
-        return this.#string('utf16le');
+        return this.bytes.toString('utf16le', this.#skip(this.#varint()), this.#offset);
       case Tag.Int32: {
         const zigZag = this.#varint();
         return (zigZag >>> 1) ^ -(zigZag & 1);
@@ -153,9 +160,11 @@ class Reader {
     return BigInt(`0x0${hex}`) * (sizeAndSign & 1 ? -1n : 1n);
   }
 
-  #string(encoding: BufferEncoding): string {
-    const start = this.#skip(this.#varint());
-    return this.bytes.toString(encoding, start, this.#offset);
+  #latin1String(): string {
+    const size = this.#varint();
+    const start = this.#skip(size);
+    if (size <= MAX_COPIED_SLICE) return this.#characters.slice(start, this.#offset);
+    return this.bytes.toString('latin1', start, this.#offset);
   }
 
   #double(): number {
