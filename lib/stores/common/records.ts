@@ -6,9 +6,13 @@ import { parseJson } from '../../utils/parse-json.js';
  * Returns the state of a live record that the caller does not own.
  * @param response the stored JSON, which is used only if the record has no owner
  */
-export function recordState(owner: string | null | undefined, fingerprint: string, response: string): RecordState {
+export function recordState(
+  owner: string | null | undefined,
+  fingerprint: string,
+  response: string | null | undefined,
+): RecordState {
   if (owner !== null && owner !== undefined) return { state: 'in-flight', fingerprint };
-  return { state: 'completed', fingerprint, response: parseJson(response) };
+  return { state: 'completed', fingerprint, response: parseJson(response ?? '') };
 }
 
 /** The options of lock stores that record stores do not take. */

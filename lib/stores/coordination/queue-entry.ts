@@ -1,4 +1,5 @@
 import type { HolderInfo } from '../../core/contract/index.js';
+import { parseJson } from '../../utils/parse-json.js';
 
 /** An entry's value has only the start of a long key. It is read by operators and by listings. */
 export const MAX_STORED_KEY_LENGTH = 1_000;
@@ -46,11 +47,7 @@ export function parseEntryValue(value: Buffer | undefined): {
 
 /** Returns the fields of an entry's value, or none if it is not JSON. */
 export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unknown>> {
-  try {
-    return Object(JSON.parse(String(value))) as Record<string, unknown>;
-  } catch {
-    return {};
-  }
+  return Object(parseJson(String(value))) as Record<string, unknown>;
 }
 
 /** Returns the holder information that waiters are given about an entry. */

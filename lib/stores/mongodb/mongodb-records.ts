@@ -77,7 +77,7 @@ class MongodbRecords implements RecordStore {
   ): Promise<RecordState> {
     const acquisition = acquisitionOf({ key, owner, ttl: lockTtl }, fingerprint);
     const { acquired, found } = await this.#leases.acquire(acquisition, signal);
-    return acquired ? { state: 'acquired' } : recordState(found.owner, found.fingerprint, found.response ?? '');
+    return acquired ? { state: 'acquired' } : recordState(found.owner, found.fingerprint, found.response);
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {

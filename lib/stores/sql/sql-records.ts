@@ -157,7 +157,7 @@ export class SqlRecords implements RecordStore {
       if (row !== undefined) {
         const holder = unlessNull(row['owner'], 'owner', readText);
         if (holder === owner) return { state: 'acquired' };
-        const response = unlessNull(row['response'], 'response', readText) ?? '';
+        const response = unlessNull(row['response'], 'response', readText);
         return recordState(holder, this.#runner.codec.decode(readText(row['fingerprint'], 'fingerprint')), response);
       }
       if (take && hasTaken?.(await run(take))) return { state: 'acquired' };

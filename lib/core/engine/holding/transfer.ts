@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
+import { parseJson } from '../../../utils/parse-json.js';
 import type { StoreHold, TransferRequest } from '../../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
@@ -85,12 +86,8 @@ export async function transfer(
 
 function parseArray(handle: unknown): readonly unknown[] {
   if (typeof handle !== 'string') return [];
-  try {
-    const parsed: unknown = JSON.parse(Buffer.from(handle, 'base64url').toString());
-    return Array.isArray(parsed) ? parsed : [];
-  } catch {
-    return [];
-  }
+  const parsed = parseJson(Buffer.from(handle, 'base64url').toString());
+  return Array.isArray(parsed) ? parsed : [];
 }
 
 function isStringArray(value: unknown): value is readonly string[] {

@@ -86,7 +86,7 @@ class RecordTable {
   #stateOfOthers(key: string, owner: string): RecordState | undefined {
     const row = this.#statements.read.get({ key, now: this.#now() }) as Row | undefined;
     if (row === undefined || row.owner === owner) return undefined;
-    return recordState(row.owner, row.fingerprint, row.response ?? '');
+    return recordState(row.owner, row.fingerprint, row.response);
   }
 }
 
