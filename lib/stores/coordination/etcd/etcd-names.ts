@@ -68,6 +68,8 @@ export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait
 
 /** Returns an entry's holder limit. An entry that is not understood, such as one of a later release, is exclusive. */
 export function limitOf({ key: name, value }: { readonly key: Buffer; readonly value: Buffer }): number {
+  // Each acquisition reads all entries ahead of it, and most have no limit, so their JSON is not parsed.
+  if (!value.includes('"limit"')) return 1;
   const { key, owner, label, limit, ...others } = fieldsOf(value);
   if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 0) return 1;
   // Any other field may restrict who can share the key.
