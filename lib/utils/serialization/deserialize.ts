@@ -195,10 +195,11 @@ class Reader {
     return this.bytes[this.#skip(1)] ?? 0;
   }
 
-  /** Returns the offset of the next `size` bytes, and moves behind them. */
+  /** Returns the offset of the next `size` bytes, and advances past them. */
   #skip(size: number): number {
     const start = this.#offset;
     this.#offset += size;
+    // Negated, because a damaged size can be NaN.
     if (!(this.#offset <= this.bytes.length)) throw unknownFormat();
     return start;
   }

@@ -1,6 +1,6 @@
 // Records hold plain data in version 15 of V8's wire format (`value-serializer.cc`), with the binary views that Node's
-// `v8.serialize()` adds to it. That function cannot write them itself: it follows the version of its V8, which older
-// runtimes refuse, and on Bun it has another format.
+// `v8.serialize()` adds to it. That function is not used, because its output depends on the runtime: a newer V8 writes
+// a version that older ones refuse, and Bun has another format.
 
 export const HEADER = 0xff;
 export const VERSION = 15;

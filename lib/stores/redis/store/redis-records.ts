@@ -35,8 +35,8 @@ export type RedisRecordsOptions = Pick<
 
 /**
  * Acquires a record. A record is a hash that has `owner` while its call is in flight and `response` afterwards.
- * `awaited` is set if another caller is waiting for the result. A hash with neither is that of a later release, and
- * counts as completed.
+ * `awaited` is set if another caller is waiting for the result. A hash without `owner` and `response` was written by a
+ * later release, and counts as completed.
  *
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
@@ -57,7 +57,7 @@ const acquireScript = script(
   `
 local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
 local fingerprint = found[2] or ARGV[2]
--- An ACL need not allow EXISTS.
+-- pcall, because the user's ACL may deny EXISTS.
 if found[3] or (not found[1] and (found[2] or redis.pcall('EXISTS', KEYS[1]) == 1)) then
   return {2, fingerprint, found[3] or ''}
 end

@@ -126,7 +126,7 @@ local function parse_holder(text)
   return expiry and {expiry = tonumber(expiry), limit = tonumber(limit), fence = fence, label = label}
 end
 
--- An entry of a later release counts as an exclusive holder until the hash expires.
+-- An entry of a later release counts as an exclusive holder until the hash expires. 2^40 ms stands for never.
 local function unknown_holder(hash, now)
   local remaining = redis.call('PTTL', hash)
   return {expiry = now + (remaining < 0 and 2 ^ 40 or remaining + 1), limit = EXCLUSIVE, label = ''}
