@@ -52,6 +52,7 @@ import {
   type StoredOutcome,
 } from './outcome.js';
 import { RecordCodec } from './record-codec.js';
+import { recordKeyOf } from './record-key.js';
 import { RecordLease } from './record-lease.js';
 
 /** What makes two calls the same. */
@@ -84,10 +85,6 @@ export interface LeaseState {
   readonly ttl: number;
   readonly isHeld: () => boolean;
 }
-
-/** No key of `run()` can start like that of an operation, because `checkKey()` takes the prefix for a placeholder. */
-const recordKeyOf = ({ operation, key }: CallIdentity): string =>
-  operation === undefined ? key : `<operation>:${JSON.stringify([operation, key])}`;
 
 const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): IdempotencyEventSubject => ({
   key,
@@ -229,7 +226,7 @@ export class IdempotencyRuntime {
    */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
-    const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall);
+    const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall.operation, key);
     const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;

@@ -1,14 +1,7 @@
-import {
-  Logger,
-  StreamableFile,
-  UnsupportedMediaTypeException,
-  type ExecutionContext,
-  type HttpException,
-} from '@nestjs/common';
+import { Logger, StreamableFile, type ExecutionContext } from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable, lastValueFrom } from 'rxjs';
-import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
-import { keyResolver, NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
+import { NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { durationUnitWarnings, isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
@@ -19,8 +12,7 @@ import {
   replaceMethod,
   type Method,
 } from '../nest/method-decorator.js';
-import { CurrentRequest, currentRequestObject, RequestAbandoned } from '../nest/interceptors/current-request.js';
-import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
+import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
@@ -28,19 +20,18 @@ import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metada
 import { isEventHandler } from '../nest/nest-internals.js';
 import { injectedRef, injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show } from '../utils/show.js';
-import { fingerprintOf } from './fingerprint.js';
-import { payloadOf, readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
+import type { HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntimeRef,
   type CallIdentity,
-  type IdempotencyRuntime,
   type IdempotentCall,
   type LeaseState,
 } from './idempotency-runtime.js';
-import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
+import { byArguments, byHeader, type Identify } from './key-strategies.js';
+import type { Operation } from './operation.js';
 import { execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
@@ -89,24 +80,6 @@ interface IdempotentMethod {
   /** Whether the key is read from the request. */
   readonly needsRequest: boolean;
 }
-
-interface MethodCall {
-  readonly self: unknown;
-  readonly args: never[];
-  readonly runtime: IdempotencyRuntime;
-  /** The HTTP request, if Nest calls the method as its handler. */
-  readonly request: ExecutionContext | undefined;
-}
-
-/** Returns the identity of a call, or `undefined` if it runs without a record. */
-type Identify = (call: MethodCall) => Promise<CallIdentity | undefined>;
-
-interface KeyStrategy {
-  readonly operation?: Operation;
-  readonly identify: Identify;
-}
-
-type Settings = ReturnType<typeof readDecoratorOptions>;
 
 /** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
 const identities = new WeakMap<object, CallIdentity>();
@@ -241,89 +214,6 @@ function unlessFailed(call: IdempotentCall, request: CurrentRequest): Idempotent
 /** Returns the execution context of a route, unless its handler is calling itself. */
 function requestOf({ context }: CurrentRequest): ExecutionContext | undefined {
   return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
-}
-
-function byArguments(
-  source: string | KeyFunction,
-  { name: givenName, shared, fingerprint }: Settings,
-  info: MethodInfo,
-): KeyStrategy {
-  const { callSite } = info;
-  const keysOf = keyResolver(source, info);
-  refuseUnscopedHeader(source, info);
-  const operation = { name: operationName(source, givenName, callSite), shared, key: source, info };
-  const identify: Identify = async (call) => {
-    const { self, args, runtime } = call;
-    const name = operation.name.resolve(self);
-    runtime.operations.use(name, operation, self as object);
-    const key = await readInput(call, callSite, () => {
-      const [first, ...others] = keysOf({ self, args, request: currentRequestObject });
-      if (first !== undefined && others.length === 0) return first;
-      throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
-    });
-    const payload = await readInput(call, callSite, () => fingerprint?.apply(self, args));
-    return {
-      operation: name,
-      declaredOperation: operation.name.text,
-      key,
-      fingerprint: fingerprintOf(payload, callSite),
-    };
-  };
-  return { operation, identify };
-}
-
-function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, callSite: string): KeyStrategy {
-  if (name !== undefined || shared)
-    throw optionError(
-      callSite,
-      'name and shared do not apply to a header() key, which belongs to its route. Remove them',
-    );
-  const identify: Identify = async (call) => {
-    const { self, args, request } = call;
-    if (request === undefined) {
-      throw optionError(
-        callSite,
-        'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service. ' +
-          "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
-      );
-    }
-    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, request));
-    if (read === undefined) return undefined;
-    const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], callSite);
-    const digest = fingerprint
-      ? digestOf(await readInput(call, callSite, () => fingerprint.apply(self, args)))
-      : await readInput(
-          call,
-          callSite,
-          async () => digestOf(await payloadOf(request, callSite)),
-          unsupportedContentFor,
-        );
-    // No name is empty, so the key cannot be that of a named operation.
-    return { operation: '', declaredOperation: read.route, key: read.key, fingerprint: digest };
-  };
-  return { identify };
-}
-
-/** Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status. */
-async function readInput<T>(
-  { runtime, request }: MethodCall,
-  callSite: string,
-  read: () => T | Promise<T>,
-  refusalFor = badRequestFor,
-): Promise<T> {
-  try {
-    return await read();
-  } catch (cause) {
-    const refusal = request && refusalFor(cause);
-    if (refusal === undefined) throw cause;
-    logRefusal(runtime, callSite, refusal);
-    throw refusal;
-  }
-}
-
-function unsupportedContentFor(cause: unknown): HttpException | undefined {
-  if (!isLockError(cause, LockErrorCode.Options)) return undefined;
-  return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
 }
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {

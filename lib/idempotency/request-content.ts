@@ -1,0 +1,77 @@
+// Reads the body and the uploads of a request to Express or Fastify.
+import type { ExecutionContext } from '@nestjs/common';
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import type { Readable } from 'node:stream';
+import { isObject, optionError } from '../core/options/index.js';
+import { show } from '../utils/show.js';
+
+interface NodeRequest extends Readable {
+  readonly complete: boolean;
+  readonly httpVersionMajor: number;
+}
+
+export interface HttpRequest {
+  readonly headers: Readonly<Record<string, string | string[] | undefined>>;
+  readonly method: string;
+  readonly url: string;
+  readonly originalUrl?: string;
+  readonly body?: unknown;
+  // Express and multer
+  readonly route?: { readonly path: unknown };
+  readonly readableEnded?: boolean;
+  readonly file?: unknown;
+  readonly files?: unknown;
+  // Fastify
+  readonly raw?: NodeRequest;
+  readonly routeOptions?: { readonly url?: string };
+}
+
+/** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
+export async function payloadOf(context: ExecutionContext, callSite: string): Promise<unknown> {
+  const request = context.getArgByIndex<HttpRequest>(0);
+  const { headers, body, file, files, readableEnded } = request;
+  const unavailable = (what: string) =>
+    optionError(
+      callSite,
+      `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
+    );
+  const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
+  // Express 4 sets an empty object for a body that it has not parsed.
+  const isUnparsed =
+    body === undefined || (readableEnded === false && isObject(body) && Object.keys(body).length === 0);
+  if (isUnparsed && uploads.length === 0 && (await hasContent(request)))
+    throw unavailable(`the body of type ${show(headers['content-type'])} has not been parsed`);
+
+  const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
+    if (buffer !== undefined) return [fieldname, originalname, buffer];
+    if (typeof path !== 'string' || path.includes('://'))
+      throw unavailable('an upload is neither in memory nor on disk');
+    const hash = createHash('sha256');
+    for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+    return [fieldname, originalname, hash.digest('hex')];
+  });
+  return [body, await Promise.all(contents)];
+}
+
+/**
+ * Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes
+ * nothing.
+ */
+async function hasContent(request: HttpRequest): Promise<boolean> {
+  const { headers } = request;
+  const stream = request.raw ?? (request as unknown as NodeRequest);
+  if (headers['content-length'] !== undefined) return Number(headers['content-length']) > 0;
+  if (headers['transfer-encoding'] === undefined && stream.httpVersionMajor !== 2) return false;
+  const hasData = (): boolean => stream.readableDidRead || stream.readableLength > 0;
+  if (hasData() || stream.complete || stream.destroyed) return hasData();
+  await new Promise<void>((resolve) => {
+    const events = ['readable', 'end', 'close'];
+    const onEvent = (): void => {
+      for (const event of events) stream.off(event, onEvent);
+      resolve();
+    };
+    for (const event of events) stream.on(event, onEvent);
+  });
+  return hasData();
+}
