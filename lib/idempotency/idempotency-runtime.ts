@@ -207,7 +207,8 @@ export class IdempotencyRuntime {
     deliver: Deliver | undefined,
   ): Promise<unknown> {
     const { state, outcome } = execution;
-    const isRecorded = state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed');
+    const isRecorded =
+      state === 'refused' || (state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed'));
     // Encoded now, because an interceptor may modify the result.
     const content = isRecorded ? acquisition.encode(await toStored(execution, options, callSite)) : undefined;
     const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));

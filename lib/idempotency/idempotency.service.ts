@@ -2,11 +2,11 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
-import { refusingStreams } from '../nest/decorators/promised-stream.js';
+import { refuseManualStream } from '../nest/decorators/promised-stream.js';
 import { fingerprintOf } from './fingerprint.js';
 import { readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
 import { IdempotencyRuntime } from './idempotency-runtime.js';
-import { execute } from './outcome.js';
+import { checkResult, execute, type Execution } from './outcome.js';
 
 /** Runs a callback once per key, and replays its result to repeated calls. */
 @Injectable()
@@ -27,7 +27,7 @@ export class IdempotencyService {
    * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
    * @throws LockUnavailableError if the record store is unavailable; the callback has not run
    * @throws LockOptionsError if `callback` returns an Observable or an async generator, as for
-   *   `LockService.withLock()`. Nothing is recorded
+   *   `LockService.withLock()`. The callback has run by then, so repeated calls fail until `forget()` is called
    * @throws LockOptionsError in an open transaction, unless `ignoreTransaction` is set. Use `onceInTransaction()` there
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
@@ -41,8 +41,9 @@ export class IdempotencyService {
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, callSite);
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
-    const checked = refusingStreams(run, callSite);
-    return this.runtime.run({ key, fingerprint, options: given, callSite, execute: () => execute(checked) });
+    const checked = async (): Promise<Execution> =>
+      checkResult(await execute(run), (result) => refuseManualStream(result, callSite));
+    return this.runtime.run({ key, fingerprint, options: given, callSite, execute: checked });
   }
 
   /**

@@ -8,8 +8,11 @@ import { findNonData } from '../utils/plain-data.js';
 
 /** What happened to the callback of a call. */
 export interface Execution {
-  /** `skipped`: a lock or a job decorator ended the call before the callback started. */
-  readonly state: 'skipped' | 'failed' | 'completed';
+  /**
+   * - `skipped`: a lock or a job decorator ended the call before the callback started.
+   * - `refused`: the callback has completed with a result that cannot be delivered. It must not run again.
+   */
+  readonly state: 'skipped' | 'failed' | 'completed' | 'refused';
   /** What the caller receives. A skipped call can return a fallback, and a completed one can throw `LockLostError`. */
   readonly outcome: { readonly result: unknown } | { readonly error: unknown };
 }
@@ -85,6 +88,16 @@ export async function execute(body: () => unknown, probe?: BodyProbe): Promise<E
   }
 }
 
+/** Refuses a completed execution if `check` throws for its result. */
+export function checkResult(execution: Execution, check: (result: unknown) => unknown): Execution {
+  try {
+    if (execution.state === 'completed') check(resultOf(execution));
+    return execution;
+  } catch (error) {
+    return { state: 'refused', outcome: { error } };
+  }
+}
+
 /** Returns the result of an execution, or throws its error. */
 export function unwrap({ outcome }: Execution): unknown {
   if ('error' in outcome) throw outcome.error;
@@ -97,9 +110,14 @@ export function resultOf({ outcome }: Execution): unknown {
 }
 
 /** Converts a result, or an error that `storeIf` has selected, for its record. Never rejects. */
-export async function toStored({ outcome }: Execution, codec: ResultCodec, callSite: string): Promise<StoredOutcome> {
+export async function toStored(
+  { state, outcome }: Execution,
+  codec: ResultCodec,
+  callSite: string,
+): Promise<StoredOutcome> {
   if ('error' in outcome) {
     const { error } = outcome;
+    if (state === 'refused') return notReplayable(String(error));
     if (!isBuiltInException(error)) return notReplayable("its error is not one of Nest's built-in HTTP exceptions");
     return {
       kind: 'exception',

@@ -112,15 +112,13 @@ describe.each<[string, ManualCall]>([
   });
 });
 
-it('run() records nothing for a refused send(), so the corrected call charges once', async () => {
-  const { app, client, received } = await startPayments();
-  const run = (callback: () => unknown) => app.get(IdempotencyService).run('order:7', callback);
-  const charge = () => client.send<number>('charge', {});
-  await expect(run(charge)).rejects.toThrow('returned a stream');
-
-  const corrected = () => lastValueFrom(charge(), { defaultValue: undefined });
-  expect([await run(corrected), await run(corrected)]).toEqual([1, 1]);
-  expect(received).toEqual(['charge']);
+it.each([undefined, () => false])('run() records a refusal, which follows the work (storeIf: %s)', async (storeIf) => {
+  const idempotency = (await start()).get(IdempotencyService);
+  let runs = 0;
+  const run = () => failureOf(idempotency.run('order:7', { storeIf }, async () => of((runs += 1))));
+  const errors = [await run(), await run(), await run()];
+  expect(errors.map(({ code }) => code)).toEqual(['LOCK_OPTIONS', ...Array(2).fill('IDEMPOTENCY_NOT_REPLAYABLE')]);
+  expect(runs).toBe(1);
 });
 
 it('the refusal has a remedy for a stream that need not end, which lastValueFrom() would wait for', async () => {

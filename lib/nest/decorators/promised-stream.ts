@@ -53,20 +53,22 @@ const HOW_TO_CONSUME = {
  */
 const isHot = (observable: object): boolean => 'next' in observable || 'connect' in observable;
 
-/** Wraps the callback of a manual call, so that it throws instead of returning a stream that can outlast the call. */
+/** Returns the result of a manual call's callback, or throws if it is a stream that can outlast the call. */
+export function refuseManualStream<T>(result: T, callSite: string): T {
+  const shape = streamShapeOf(result);
+  if (shape === undefined || (shape === 'observable' && isHot(result as object))) return result;
+  throw optionError(
+    callSite,
+    'the callback returned a stream, which can run after the call has ended. ' +
+      `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}. ` +
+      'If it only reports events, as for @Sse(), create it outside the callback',
+  );
+}
+
+/** Applies {@link refuseManualStream} to the results of a callback. */
 export function refusingStreams<A extends unknown[], T>(
   callback: (...args: A) => T | Promise<T>,
   callSite: string,
 ): (...args: A) => Promise<T> {
-  return async (...args) => {
-    const result = await callback(...args);
-    const shape = streamShapeOf(result);
-    if (shape === undefined || (shape === 'observable' && isHot(result as object))) return result;
-    throw optionError(
-      callSite,
-      'the callback returned a stream, which can run after the call has ended. ' +
-        `Consume it in the callback, with ${HOW_TO_CONSUME[shape]}. ` +
-        'If it only reports events, as for @Sse(), create it outside the callback',
-    );
-  };
+  return async (...args) => refuseManualStream(await callback(...args), callSite);
 }
