@@ -137,10 +137,10 @@ class RecordBackend extends NamedStore<RecordStore> {
 export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   readonly events = new EventHub<IdempotencyEvents>(IDEMPOTENCY_EVENT_NAMES);
+  readonly codec: RecordCodec;
   private readonly logger = new Logger('IdempotencyModule');
   private readonly reportOutage = outageReporter(this.logger);
   private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
-  private readonly codec: RecordCodec;
   private readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
@@ -227,7 +227,7 @@ export class IdempotencyRuntime {
    */
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
-    const recordKey = (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(idempotentCall.operation, key);
+    const recordKey = this.recordKeyOf(idempotentCall.operation, key);
     const subject = printable(`${callSite}, key "${key}"`);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
@@ -316,6 +316,10 @@ export class IdempotencyRuntime {
       },
       release: () => lease.release(),
     };
+  }
+
+  recordKeyOf(operation: string | undefined, key: string): string {
+    return (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(operation, key);
   }
 
   /** @throws LockOptionsError if the module has no such store */

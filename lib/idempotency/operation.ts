@@ -30,6 +30,10 @@ export class OperationNames {
     { readonly operation: Operation; readonly type: { readonly name: string }; readonly module: string | undefined }
   >();
 
+  get names(): string[] {
+    return [...this.#users.keys()];
+  }
+
   /**
    * @param module set at start-up, where each instance is registered once. A call cannot tell a second instance from
    *   one per request

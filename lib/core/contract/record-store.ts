@@ -6,8 +6,11 @@ import type { RetryListener } from './lock-store.js';
  * @experimental It can change in any release.
  */
 export type RecordState =
-  /** No record existed, and the caller now holds the key. */
-  | { readonly state: 'acquired' }
+  /**
+   * No record existed, and the caller now holds the key. A store that can tell sets `isTakeover` if it has replaced the
+   * expired lease of another run, which may have had its effect.
+   */
+  | { readonly state: 'acquired'; readonly isTakeover?: boolean }
   /** Another run holds the key and has not completed. */
   | { readonly state: 'in-flight'; readonly fingerprint: string }
   /**

@@ -1,3 +1,4 @@
+export { canonicalKey, mapIds } from './canonical-key.js';
 export {
   keyResolver,
   literalKeyWarnings,

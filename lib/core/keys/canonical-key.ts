@@ -1,0 +1,16 @@
+/** A template escapes the hyphens of a value that a hyphen follows. */
+const HYPHEN = '(?:-|%2D)';
+const UUID = `[\\da-f]{8}(?:${HYPHEN}[\\da-f]{4}){3}${HYPHEN}[\\da-f]{12}`;
+/** An ObjectId, or a UUID without hyphens. The digits of an escape before it are not its own. */
+const HEX_ID = '(?<=^|[^\\da-f%]|%[\\da-f]{2})(?:[\\da-f]{32}|[\\da-f]{24})(?![\\da-f])';
+const ID = new RegExp(`${UUID}|${HEX_ID}`, 'gi');
+
+/** Rewrites each UUID and ObjectId in a key. Escapes stay in upper case. */
+export function mapIds(key: string, rewrite: (id: string) => string): string {
+  return key.replace(ID, (id) => id.split('%2D').map(rewrite).join('%2D'));
+}
+
+/** Returns a key with its UUIDs and ObjectIds in lower case, because databases take both cases for one ID. */
+export function canonicalKey(key: string): string {
+  return key.length >= 24 && /[A-F]/.test(key) ? mapIds(key, (id) => id.toLowerCase()) : key;
+}
