@@ -21,7 +21,7 @@ const PEERS = {
 /** The folders of the stores. The other files of `redis`, `sql` and `coordination` are shared within that family. */
 const STORES = STORE_ENTRY_POINTS.map(({ source }) => relative('lib', dirname(source)));
 
-const FOUNDATION = ['utils', 'core/(contract|deadline|errors|keys|options|load-package|result-codec)'];
+const FOUNDATION = ['utils', 'core/(contract|deadline|errors|fingerprint|keys|options|load-package|result-codec)'];
 
 const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
 const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;

@@ -3,7 +3,7 @@ import type { IdempotencyEventListener, IdempotencyEventName } from '../core/eng
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody } from '../core/options/index.js';
 import { refuseManualStream } from '../nest/decorators/promised-stream.js';
-import { fingerprintOf } from './fingerprint.js';
+import { fingerprintOf } from '../core/fingerprint.js';
 import { readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
 import { IdempotencyRuntime } from './idempotency-runtime.js';
 import { checkResult, execute, type Execution } from './outcome.js';

@@ -5,7 +5,7 @@ import { keyResolver, type MethodInfo } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { currentRequestObject } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
-import { fingerprintOf } from './fingerprint.js';
+import { fingerprintOf } from '../core/fingerprint.js';
 import { readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js';
 import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';

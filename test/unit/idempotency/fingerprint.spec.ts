@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { isDeepStrictEqual } from 'node:util';
 import { runInNewContext } from 'node:vm';
-import { fingerprintOf } from '../../../lib/idempotency/fingerprint.js';
+import { fingerprintOf } from '../../../lib/core/fingerprint.js';
 
 const fingerprint = (data: unknown): string => fingerprintOf(data, 'test');
 

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { types } from 'node:util';
-import { optionError } from '../core/options/index.js';
+import { optionError } from './options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
 import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 
