@@ -26,31 +26,21 @@ import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.j
 import { checkRecord } from '../nest/transactions/unsafe-calls.js';
 import { attempt } from '../utils/attempt.js';
 import { deferErrors } from '../utils/deferred-errors.js';
-import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
-import { isThenable } from '../utils/thenable.js';
 import { throttledLog } from '../utils/throttled-log.js';
+import { acquisitionOf, type Acquisition } from './acquisition.js';
 import { CallQueue, type Call, type Turn } from './call-queue.js';
+import { CallRecord } from './call-record.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
   type IdempotencyOptions,
-  type IdempotencyOutcome,
   type IdempotencySettings,
 } from './idempotency-options.js';
 import { OperationNames } from './operation.js';
 import { outageReporter } from './outage-reporter.js';
-import {
-  notReplayable,
-  replay,
-  resultOf,
-  toStored,
-  unwrap,
-  type Execution,
-  type NotReplayable,
-  type StoredOutcome,
-} from './outcome.js';
+import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
 import { RecordCodec } from './record-codec.js';
 import { recordKeyOf } from './record-key.js';
 import { RecordLease } from './record-lease.js';
@@ -101,22 +91,6 @@ function outcomeOfFailedWait(error: unknown, signal: AbortSignal | undefined): O
 
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
-
-const REFUSED = notReplayable('the record store did not accept its outcome, which may be too large');
-
-/** The right to run the callback for a key. It ends with `record()` or `release()`. No method rejects. */
-export interface Acquisition {
-  readonly kind: 'acquired';
-  /** Runs the callback, and reports the outcome of the call. */
-  execute(): Promise<Execution>;
-  /** Applies `storeIf`. */
-  shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
-  /** Returns the content of a record. */
-  encode(outcome: StoredOutcome): string;
-  /** Resolves to the outcome of another call if that took over the key and was recorded first. */
-  record(content: string): Promise<StoredOutcome | undefined>;
-  release(): Promise<void>;
-}
 
 /** A record store of the module. Logs where its records are, so that two instances can be compared. */
 class RecordBackend extends NamedStore<RecordStore> {
@@ -210,14 +184,14 @@ export class IdempotencyRuntime {
     const isRecorded =
       state === 'refused' || (state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed'));
     // Encoded now, because an interceptor may modify the result.
-    const content = isRecorded ? acquisition.encode(await toStored(execution, options, callSite)) : undefined;
+    const write = isRecorded ? acquisition.prepare(await toStored(execution, options, callSite)) : undefined;
     const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));
-    if (content === undefined) {
+    if (write === undefined) {
       await acquisition.release();
       return unwrap(execution);
     }
     const failedLater = hasSucceeded === false && 'result' in outcome;
-    const winner = await acquisition.record(failedLater ? acquisition.encode(FAILED_LATER) : content);
+    const winner = await (failedLater ? acquisition.prepare(FAILED_LATER) : write)();
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
@@ -228,7 +202,7 @@ export class IdempotencyRuntime {
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = this.recordKeyOf(idempotentCall.operation, key);
-    const subject = printable(`${callSite}, key "${key}"`);
+    const record = new CallRecord(recordKey, idempotentCall, this.codec, this.settings.maxSize, this.logger);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
@@ -263,16 +237,14 @@ export class IdempotencyRuntime {
       this.report(outcomeOfFailedWait(error, call.signal), idempotentCall);
       throw error;
     }
-    if (turn.state === 'completed') return this.decode(turn.response, recordKey, subject);
+    if (turn.state === 'completed') return record.decode(turn.response);
 
-    const storeFailure = (): string =>
-      lease.failure === undefined ? '' : ` The store failed: ${printable(detailOf(lease.failure))}`;
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
-          if (warning !== undefined) this.logger.warn(`${subject}: ${warning}${storeFailure()}`);
+          if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);
           this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
         }),
       onEnd: () => {
@@ -281,41 +253,23 @@ export class IdempotencyRuntime {
       },
     });
     this.leases.add(lease);
-    return {
-      kind: 'acquired',
+    return acquisitionOf({
+      record,
+      lease,
+      retain,
+      storeIf,
+      logger: this.logger,
       execute: async () => {
         const execution = await execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked });
         this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
         return execution;
       },
-      shouldRecord: (outcome, byDefault) => {
-        try {
-          return storeIf ? callStoreIf(storeIf, outcome) : byDefault;
-        } catch (error) {
-          this.logger.error(`${subject}: storeIf failed, so the default applies: ${printable(error)}`);
-          return byDefault;
-        }
-      },
-      encode: (outcome) => this.encode(outcome, recordKey, subject),
-      record: async (content) => {
+      beforeWrite: () => {
         // After maxHold, `leases` lacks this lease. A shutdown must still wait for its write, and end its retries.
         if (this.closing.signal.aborted) lease.close();
         else this.leases.add(lease);
-        const substitute = this.codec.encode(REFUSED, recordKey);
-        const recorded = await lease.complete({ content, substitute, retain });
-        if (recorded === undefined)
-          this.logger.error(
-            `${subject}: the record could not be stored, so a repeated call may run again.${storeFailure()}`,
-          );
-        if (recorded === substitute)
-          this.logger.warn(
-            `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
-              `Lower maxSize, or raise the store's limit.${storeFailure()}`,
-          );
-        return recorded === undefined || recorded === content ? undefined : this.decode(recorded, recordKey, subject);
       },
-      release: () => lease.release(),
-    };
+    });
   }
 
   recordKeyOf(operation: string | undefined, key: string): string {
@@ -387,52 +341,6 @@ export class IdempotencyRuntime {
     this.queues.set(id, queue);
     return queue;
   }
-
-  /**
-   * Falls back to a record without an outcome, because the callback must not run again.
-   *
-   * @param subject the call site and the key, for the log
-   */
-  private encode(outcome: StoredOutcome, key: string, subject: string): string {
-    if (outcome.kind === 'not-replayable') {
-      const reason = printable(outcome.reason);
-      this.logger.warn(`${subject}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
-      return this.codec.encode(outcome, key);
-    }
-    const { maxSize } = this.settings;
-    try {
-      const size = sizeOfOutcome(outcome);
-      if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
-      return this.codec.encode(outcome, key);
-    } catch (error) {
-      return this.encode(notReplayable((error as Error).message), key, subject);
-    }
-  }
-
-  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
-  private decode(content: unknown, key: string, subject: string): StoredOutcome {
-    try {
-      return this.codec.decode(content, key);
-    } catch (error) {
-      const reason = `its record cannot be read: ${(error as Error).message}`;
-      this.logger.warn(`${subject}: a repeated call has failed, because ${printable(reason)}`);
-      return notReplayable(reason);
-    }
-  }
-}
-
-/** @throws TypeError if `storeIf` returns a promise, which would count as true */
-function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
-  const decision = storeIf(outcome);
-  if (!isThenable(decision)) return Boolean(decision);
-  // An unhandled rejection would end the process.
-  Promise.resolve(decision).catch(() => undefined);
-  throw new TypeError('it returned a promise. Make it a synchronous function that returns true or false');
-}
-
-function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {
-  if (outcome.kind === 'response') return Buffer.byteLength(outcome.body ?? '');
-  return sizeOf(outcome.kind === 'result' ? outcome.data : outcome.response);
 }
 
 export class IdempotencyRuntimeRef extends RuntimeRef<IdempotencyRuntime> {

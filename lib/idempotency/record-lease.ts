@@ -1,8 +1,10 @@
 import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
 import type { Activity } from '../core/engine/grace-period.js';
 import type { DuplicateReason } from '../core/engine/reporting/idempotency-events.js';
+import { detailOf } from '../core/errors/index.js';
 import { backoff } from '../utils/backoff.js';
 import { sleep } from '../utils/clock.js';
+import { printable } from '../utils/printable.js';
 import type { Call } from './call-queue.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
@@ -52,8 +54,8 @@ export class RecordLease implements Activity {
   readonly #unconfirmed = new Set<unknown>();
   /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
   isRevoked = false;
-  /** The error of the last request that has failed. */
-  failure: unknown;
+  /** Describes the last request that has failed, for the end of a log line. */
+  failureNote = '';
 
   constructor(
     private readonly clock: Clock,
@@ -230,7 +232,7 @@ export class RecordLease implements Activity {
   }
 
   #onFailure(request: 'renewal' | 'completion' | 'release', error: unknown): undefined {
-    this.failure = error;
+    this.failureNote = ` The store failed: ${printable(detailOf(error))}`;
     if (!this.#ended) this.call.onRetry(request, error);
   }
 }

@@ -7,8 +7,9 @@ import { hasSentError, watchRequestBody } from '../nest/interceptors/transports.
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
+import type { Acquisition } from './acquisition.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
-import type { Acquisition, IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
+import type { IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
   execute,
   notReplayable,
@@ -192,7 +193,7 @@ async function settle(call: RouteCall, acquisition: Acquisition, execution: Exec
     ending === 'late-failure'
       ? notReplayable(`the request failed with status ${status} after the handler had completed`)
       : content;
-  await acquisition.record(acquisition.encode(stored));
+  await acquisition.prepare(stored)();
 }
 
 /**

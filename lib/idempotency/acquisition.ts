@@ -1,0 +1,78 @@
+import type { Logger } from '@nestjs/common';
+import { printable } from '../utils/printable.js';
+import { isThenable } from '../utils/thenable.js';
+import type { CallRecord } from './call-record.js';
+import type { IdempotencyOutcome } from './idempotency-options.js';
+import { notReplayable, type Execution, type StoredOutcome } from './outcome.js';
+import type { RecordLease } from './record-lease.js';
+
+const REFUSED = notReplayable('the record store did not accept its outcome, which may be too large');
+
+/** Writes a record. Resolves to the outcome of another call if that took over the key and was recorded first. */
+type WriteRecord = () => Promise<StoredOutcome | undefined>;
+
+/** The right to run the callback for a key. It ends with a write of the record, or `release()`. No method rejects. */
+export interface Acquisition {
+  readonly kind: 'acquired';
+  /** Runs the callback, and reports the outcome of the call. */
+  execute(): Promise<Execution>;
+  /** Applies `storeIf`. */
+  shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
+  /** Encodes an outcome, which may be modified afterwards. */
+  prepare(outcome: StoredOutcome): WriteRecord;
+  release(): Promise<void>;
+}
+
+interface AcquisitionParts {
+  readonly record: CallRecord;
+  readonly lease: RecordLease;
+  readonly retain: number;
+  readonly storeIf: ((outcome: IdempotencyOutcome) => unknown) | undefined;
+  readonly logger: Logger;
+  readonly execute: () => Promise<Execution>;
+  readonly beforeWrite: () => void;
+}
+
+export function acquisitionOf(parts: AcquisitionParts): Acquisition {
+  const { record, lease, retain, storeIf, logger, execute, beforeWrite } = parts;
+  const { subject } = record;
+  const write = async (content: string): Promise<StoredOutcome | undefined> => {
+    beforeWrite();
+    const substitute = record.seal(REFUSED);
+    const recorded = await lease.complete({ content, substitute, retain });
+    if (recorded === undefined)
+      logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${lease.failureNote}`);
+    if (recorded === substitute)
+      logger.warn(
+        `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
+          `Lower maxSize, or raise the store's limit.${lease.failureNote}`,
+      );
+    return recorded === undefined || recorded === content ? undefined : record.decode(recorded);
+  };
+  return {
+    kind: 'acquired',
+    execute,
+    shouldRecord: (outcome, byDefault) => {
+      try {
+        return storeIf ? callStoreIf(storeIf, outcome) : byDefault;
+      } catch (error) {
+        logger.error(`${subject}: storeIf failed, so the default applies: ${printable(error)}`);
+        return byDefault;
+      }
+    },
+    prepare: (outcome) => {
+      const content = record.encode(outcome);
+      return () => write(content);
+    },
+    release: () => lease.release(),
+  };
+}
+
+/** @throws TypeError if `storeIf` returns a promise, which would count as true */
+function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
+  const decision = storeIf(outcome);
+  if (!isThenable(decision)) return Boolean(decision);
+  // An unhandled rejection would end the process.
+  Promise.resolve(decision).catch(() => undefined);
+  throw new TypeError('it returned a promise. Make it a synchronous function that returns true or false');
+}
