@@ -114,7 +114,7 @@ export default {
           'integrations/opentelemetry',
         ),
         // Expected errors are HttpExceptions, and the transaction features have no module that could log for them.
-        pathNot: [lib('core/errors'), '^lib/transaction/(once-in-transaction|transaction-errors)'],
+        pathNot: [lib('core/errors'), '^lib/transaction/(once-result|transaction-errors)'],
       },
       to: { path: packages('@nestjs') },
     },
