@@ -68,9 +68,10 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
   };
 }
 
-/** @throws TypeError if `storeIf` returns a promise, which would count as true */
+/** @throws TypeError if `storeIf` returns nothing or a promise, which would count as false or true */
 function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
   const decision = storeIf(outcome);
+  if (decision === undefined) throw new TypeError('it returned undefined, but must return true or false');
   if (!isThenable(decision)) return Boolean(decision);
   // An unhandled rejection would end the process.
   Promise.resolve(decision).catch(() => undefined);

@@ -70,7 +70,7 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /**
    * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
    * Default: successes. Under a `header()` key, also responses with a 4xx status other than 401, 408, 423, 425, 429 and
-   * 499. It must be synchronous: if it throws or returns a promise, an error is logged, and the default applies.
+   * 499. If it throws, or returns `undefined` or a promise, an error is logged, and the default applies.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
   /**

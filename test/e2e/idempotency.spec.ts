@@ -451,11 +451,19 @@ describe('IdempotencyService', () => {
     expect(error.mock.calls).toEqual([[line], [line]]);
   });
 
+  it('applies the default, and logs the fix, when storeIf lacks its return', async () => {
+    const idempotency = await service({ storeIf: (() => undefined) as never });
+    using error = jest.spyOn(Logger.prototype, 'error');
+    await idempotency.run('k', () => 'first');
+    expect(await idempotency.run('k', () => 'again')).toBe('first');
+    expect(error.mock.calls).toEqual([[expect.stringMatching(/storeIf failed, .* returned undefined/)]]);
+  });
+
   it.each([
     [1, 'first'],
     [{}, 'first'],
     [0, 'again'],
-    [undefined, 'again'],
+    [null, 'again'],
   ])('takes %p from storeIf for true or false', async (value, expected) => {
     const idempotency = await service({ storeIf: () => value as never });
     await idempotency.run('k', () => 'first');
