@@ -38,6 +38,8 @@ export type StoredOutcome =
       readonly status: number;
       readonly response: string | object;
       readonly message: string;
+      /** Since Nest 12. */
+      readonly errorCode?: unknown;
     }
   | StoredResponse
   | NotReplayable;
@@ -71,6 +73,10 @@ function isBuiltInException(error: unknown): error is HttpException {
     NEST_EXPORTS[error.constructor.name] === error.constructor &&
     findNonData(error.getResponse(), 'response') === undefined
   );
+}
+
+function errorCodeOf(error: object): { readonly errorCode?: unknown } {
+  return 'errorCode' in error && error.errorCode !== undefined ? { errorCode: error.errorCode } : {};
 }
 
 /** Runs a callback. Never rejects. */
@@ -125,6 +131,7 @@ export async function toStored(
       status: error.getStatus(),
       response: error.getResponse(),
       message: error.message,
+      ...errorCodeOf(error),
     };
   }
   try {
@@ -142,7 +149,7 @@ export function replay(key: string, stored: StoredOutcome, codec: ResultCodec): 
     case 'exception': {
       const { type, response, status, message } = stored;
       const error = Reflect.construct(HttpException, [response, status], NEST_EXPORTS[type] ?? HttpException);
-      throw Object.assign(error, { message });
+      throw Object.assign(error, { message }, errorCodeOf(stored));
     }
     case 'response':
       throw new IdempotencyNotReplayableError(key, 'it is an HTTP response, and this call is not a request');
