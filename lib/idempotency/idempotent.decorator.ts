@@ -1,6 +1,6 @@
 import { Logger, StreamableFile, type ExecutionContext } from '@nestjs/common';
 import { Stream } from 'node:stream';
-import { isObservable, lastValueFrom } from 'rxjs';
+import { isObservable, lastValueFrom, tap } from 'rxjs';
 import { NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
 import { durationUnitWarnings, isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
@@ -16,6 +16,7 @@ import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-r
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
+import { sendsEveryValue } from '../nest/interceptors/transports.js';
 import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
 import { isEventHandler } from '../nest/nest-internals.js';
 import { injectedRef, injectRuntimeRef } from '../nest/runtime-ref.js';
@@ -32,7 +33,7 @@ import {
 } from './idempotency-runtime.js';
 import { byArguments, byHeader, type Identify } from './key-strategies.js';
 import type { Operation } from './operation.js';
-import { execute, type Execution } from './outcome.js';
+import { checkResult, execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
@@ -79,6 +80,8 @@ interface IdempotentMethod {
   readonly options: IdempotencyOptions;
   /** Whether the key is read from the request. */
   readonly needsRequest: boolean;
+  /** Returns the method with all of its decorators, once the class is defined. */
+  readonly declared: () => object;
 }
 
 /** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
@@ -143,6 +146,7 @@ export function Idempotent(
       operation,
       options: given.options,
       needsRequest: isHeaderKey(key) || hasContextPlaceholder,
+      declared: () => Reflect.get(target, name) as object,
     };
     const wrapped = wrap(method, idempotent, identify, BodyProbe.take(target, name));
     replaceMethod(target, name, descriptor, wrapped);
@@ -157,7 +161,7 @@ export function Idempotent(
 }
 
 function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, probe: BodyProbe | undefined): Method {
-  const { id, operation, options, callSite, needsRequest } = idempotent;
+  const { id, operation, options, callSite, needsRequest, declared } = idempotent;
   const hasHeaderKey = operation === undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
@@ -175,10 +179,19 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     if (identity === undefined) return method.apply(this, args);
     if (response) identities.set(response, identity);
 
+    let emitted = 0;
     const body = async (): Promise<unknown> => {
       const result: unknown = await method.apply(this, args);
+      if (!isObservableInstance(result)) return result;
       // An Observable has its effect on subscription, which must happen under the lease.
-      return isObservableInstance(result) ? lastValueFrom(result, { defaultValue: undefined }) : result;
+      return lastValueFrom(result.pipe(tap(() => (emitted += 1))), { defaultValue: undefined });
+    };
+    const refuseLostValues = (): void => {
+      if (emitted <= 1 || (isHandler && !sendsEveryValue(current.context)) || isEventHandler(declared())) return;
+      throw optionError(
+        callSite,
+        `the method has run, and its Observable emitted ${emitted} values, but a record holds one. End it with toArray() or last()`,
+      );
     };
     const watchedBody = (lease: LeaseState): Promise<unknown> =>
       current
@@ -189,7 +202,7 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       options,
       callSite,
       args,
-      execute: (lease) => execute(() => watchedBody(lease), probe),
+      execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     const scope = isRoute ? undefined : LockScope.of(id);
