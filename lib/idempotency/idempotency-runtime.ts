@@ -44,6 +44,7 @@ import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type
 import { RecordCodec } from './record-codec.js';
 import { recordKeyOf } from './record-key.js';
 import { RecordLease } from './record-lease.js';
+import { RunningCalls } from './running-calls.js';
 
 /** What makes two calls the same. */
 export interface CallIdentity {
@@ -120,6 +121,7 @@ export class IdempotencyRuntime {
   private readonly cleanables = new Map<RecordStore, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
+  private readonly running = new RunningCalls();
   private readonly leases = new Set<RecordLease>();
   private gracePeriod: GracePeriod | undefined;
   private starting: Promise<void> | undefined;
@@ -207,6 +209,8 @@ export class IdempotencyRuntime {
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
     const records = backend.store;
+    const id = JSON.stringify([store, recordKey]);
+    this.running.refuseNested(id, record.subject);
     const owner = ownerToken();
     const call: Call = {
       key,
@@ -260,7 +264,7 @@ export class IdempotencyRuntime {
       storeIf,
       logger: this.logger,
       execute: async () => {
-        const execution = await execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked });
+        const execution = await this.running.run(id, () => execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked }));
         this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
         return execution;
       },

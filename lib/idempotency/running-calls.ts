@@ -1,0 +1,36 @@
+import { optionError } from '../core/options/index.js';
+import { AsyncContext } from '../utils/async-context.js';
+
+interface RunningCall {
+  /** The store and the key of its record. */
+  readonly id: string;
+  hasEnded: boolean;
+}
+
+/** Tracks the idempotent calls that have led to the current code. */
+export class RunningCalls {
+  readonly #enclosing = new AsyncContext<readonly RunningCall[]>();
+
+  async run<T>(id: string, callback: () => Promise<T>): Promise<T> {
+    const call = { id, hasEnded: false };
+    try {
+      return await this.#enclosing.run([...this.#current(), call], callback);
+    } finally {
+      call.hasEnded = true;
+    }
+  }
+
+  /** @throws LockOptionsError if the current code is a part of a call with this `id` */
+  refuseNested(id: string, subject: string): void {
+    if (!this.#current().some((call) => call.id === id)) return;
+    throw optionError(
+      subject,
+      'the running call with this key has made this call, and would wait for itself. ' +
+        'Retry in a loop or in an undecorated method, or call again after the first call has ended',
+    );
+  }
+
+  #current(): RunningCall[] {
+    return this.#enclosing.get()?.filter(({ hasEnded }) => !hasEnded) ?? [];
+  }
+}
