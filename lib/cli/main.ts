@@ -1,10 +1,7 @@
 #!/usr/bin/env node
-import { once } from 'node:events';
 import { createRequire } from 'node:module';
-import { createInterface } from 'node:readline/promises';
 import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
-import { describeStore } from '../core/engine/backend/named-store.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
@@ -14,6 +11,7 @@ import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
 import { printable } from '../utils/printable.js';
 import { storeFromUrl } from './store-from-url.js';
+import { aligned, explainOpenError, json, print, prompt, storeLine } from './terminal.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 
@@ -122,20 +120,6 @@ function packageVersion(): string {
   return manifest.version;
 }
 
-/** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
-function explainOpenError(error: unknown): never {
-  if (!(error instanceof LockOptionsError) || isMissingClient(error)) throw error;
-  throw new LockOptionsError(
-    `${error.message} If the application is running, change nothing on the server. Pass its URL, and the schema, ` +
-      `table or collection of its start-up log, as in --options '{"table":"locks"}'.`,
-  );
-}
-
-function isMissingClient({ cause }: LockOptionsError): boolean {
-  const { code } = Object(cause) as NodeJS.ErrnoException;
-  return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
-}
-
 /** A store's advice to pass a client or a pool, which only an application can follow, and its replacement here. */
 const CLIENT_ADVICE = [
   [/, or pass a (client|pool of it)/, ''],
@@ -218,13 +202,9 @@ async function jobs(locks: LockService, asJson: boolean): Promise<number> {
   );
 }
 
-/** Names the namespace, because a wrong prefix or database gives the same result as a store without locks. */
 function nothingFound({ runtime }: LockService, result: string): string {
   const { store } = runtime.backend(undefined, 'the command');
-  return (
-    `${result}\nThe store is: ${describeStore(store)}. Compare that with the application's start-up log.\n` +
-    'This tool reads only locks, not idempotency records.'
-  );
+  return `${result}\n${storeLine(store)}\nThis tool reads only locks, not idempotency records.`;
 }
 
 /** Suggests the escaped form of a key, because decorators and `lockKey` percent-encode the values in it. */
@@ -236,12 +216,6 @@ function hintFor(key: string): string {
 
 function tableOf(keys: readonly ListedKey[]): string {
   return aligned([['KEY', 'HOLDER', 'AGE', 'REMAINING', 'TOKEN', 'WAITERS', 'MODE'], ...keys.flatMap(linesOf)]);
-}
-
-function aligned(rows: readonly (readonly string[])[]): string {
-  const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
-  const padded = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
-  return padded.map((line) => line.trimEnd()).join('\n');
 }
 
 /** Unlike `locks.inspect()`, returns the owner tokens, which tell two holders of one process apart. */
@@ -270,16 +244,6 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
 const ownersOf = ({ owner, holders }: StoreInspection): string =>
   (holders?.map((each) => each.owner) ?? [owner]).sort().join();
 
-/** Reads a line from stdin. Returns `undefined` if stdin closes first. */
-async function prompt(question: string): Promise<string | undefined> {
-  const questions = createInterface({ input: process.stdin, output: process.stdout });
-  try {
-    return await Promise.race([questions.question(question), once(questions, 'close').then(() => undefined)]);
-  } finally {
-    questions.close();
-  }
-}
-
 /** Returns one table row per holder. */
 function linesOf(found: ListedKey): string[][] {
   const { key, waiters, limit = 1, holders = [found] } = found;
@@ -305,16 +269,6 @@ function shown(found: ListedKey): ListedKey {
 
 function seconds(duration: number | undefined): string {
   return duration === undefined || duration === Infinity ? '-' : `${(duration / 1_000).toFixed(1)} s`;
-}
-
-/** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
-function json(value: object): string {
-  return JSON.stringify(value, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each), 2);
-}
-
-function print(text: string, status = 0): number {
-  console.log(text.split('\n').map(printable).join('\n'));
-  return status;
 }
 
 function optionsIn(text: string): object {

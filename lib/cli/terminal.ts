@@ -1,0 +1,52 @@
+// The input and output that the commands share.
+import { once } from 'node:events';
+import { createInterface } from 'node:readline/promises';
+import type { LockStore, RecordStore } from '../core/contract/index.js';
+import { describeStore } from '../core/engine/backend/named-store.js';
+import { LockOptionsError } from '../core/errors/index.js';
+import { printable } from '../utils/printable.js';
+
+export function print(text: string, status = 0): number {
+  console.log(text.split('\n').map(printable).join('\n'));
+  return status;
+}
+
+export function aligned(rows: readonly (readonly string[])[]): string {
+  const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
+  const padded = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
+  return padded.map((line) => line.trimEnd()).join('\n');
+}
+
+/** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
+export function json(value: object): string {
+  return JSON.stringify(value, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each), 2);
+}
+
+/** Reads a line from stdin. Returns `undefined` if stdin closes first. */
+export async function prompt(question: string): Promise<string | undefined> {
+  const questions = createInterface({ input: process.stdin, output: process.stdout });
+  try {
+    return await Promise.race([questions.question(question), once(questions, 'close').then(() => undefined)]);
+  } finally {
+    questions.close();
+  }
+}
+
+/** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
+export function explainOpenError(error: unknown): never {
+  if (!(error instanceof LockOptionsError) || isMissingClient(error)) throw error;
+  throw new LockOptionsError(
+    `${error.message} If the application is running, change nothing on the server. Pass its URL, and the schema, ` +
+      `table or collection of its start-up log, as in --options '{"table":"locks"}'.`,
+  );
+}
+
+function isMissingClient({ cause }: LockOptionsError): boolean {
+  const { code } = Object(cause) as NodeJS.ErrnoException;
+  return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
+}
+
+/** Names the namespace, because a wrong prefix or database gives the same result as an empty store. */
+export function storeLine(store: LockStore | RecordStore): string {
+  return `The store is: ${describeStore(store)}. Compare that with the application's start-up log.`;
+}
