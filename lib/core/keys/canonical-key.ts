@@ -1,7 +1,8 @@
 /** A template escapes the hyphens of a value that a hyphen follows. */
 const HYPHEN = '(?:-|%2D)';
-const UUID = `[\\da-f]{8}(?:${HYPHEN}[\\da-f]{4}){3}${HYPHEN}[\\da-f]{12}`;
-/** An ObjectId, or a UUID without hyphens. The digits of an escape before it are not its own. */
+/** The digits of an escape before an ID are not its own. */
+const UUID = `(?<!%[\\da-f]?)[\\da-f]{8}(?:${HYPHEN}[\\da-f]{4}){3}${HYPHEN}[\\da-f]{12}`;
+/** An ObjectId, or a UUID without hyphens, that is no part of a longer hexadecimal number. */
 const HEX_ID = '(?<=^|[^\\da-f%]|%[\\da-f]{2})(?:[\\da-f]{32}|[\\da-f]{24})(?![\\da-f])';
 const ID = new RegExp(`${UUID}|${HEX_ID}`, 'gi');
 
