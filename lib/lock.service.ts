@@ -66,7 +66,8 @@ export class LockService {
    * must release it, or detach it again. The lock gets a new lease and a larger fencing token. The call does not wait:
    * it sends one request for each key.
    *
-   * @throws LockLostError if the lock has expired or was released, or if the handle was already resumed
+   * @throws LockLostError if the lock has expired or was released, if the handle was already resumed, or if
+   *   release 0.1.0 locked an ID only in upper case
    * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is
    *   released
    * @throws LockOptionsError for a malformed handle, or a store that cannot pass locks between processes

@@ -1,6 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
+import { canonicalKey } from '../core/keys/index.js';
 import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
@@ -62,7 +63,7 @@ export class DeclaredLocks implements OnModuleInit {
   }
 
   private addElection(election: Election): void {
-    this.elections.set(election.key, election);
+    this.elections.set(canonicalKey(election.key), election);
     this.templates.add(election.key);
   }
 }

@@ -1,3 +1,5 @@
+import { canonicalKey } from '../core/keys/index.js';
+
 /** Bounds the memory of an application that builds templates from data. */
 const MAX_TEMPLATES = 1_000;
 
@@ -11,7 +13,7 @@ export class Templates {
 
   add(template: string): void {
     if (this.has(template) || this.#literals.size >= MAX_TEMPLATES) return;
-    this.#literals.set(template, literalsOf(template));
+    this.#literals.set(template, literalsOf(canonicalKey(template)));
     this.#sorted = undefined;
   }
 

@@ -10,7 +10,7 @@ import {
 } from '../core/contract/index.js';
 import { ownerToken } from '../core/engine/backend/owner-token.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
-import { checkKey } from '../core/keys/index.js';
+import { canonicalKey, checkKey } from '../core/keys/index.js';
 import { isObject, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { MemoryStore } from '../stores/memory/memory-store.js';
 
@@ -112,12 +112,12 @@ export class TestLocks {
 
   /** Returns whether the key is currently held, by the code under test or a rival. */
   held(key: string): boolean {
-    return this.#memory.inspectSync(key) !== undefined;
+    return this.#memory.inspectSync(canonicalKey(key)) !== undefined;
   }
 
   /** Returns the current holder of the key (a module's `instance` or a rival's name), or `undefined` if it is free. */
   holder(key: string): string | undefined {
-    return this.#memory.inspectSync(key)?.label;
+    return this.#memory.inspectSync(canonicalKey(key))?.label;
   }
 
   /** The locks that the code under test has acquired, in order. Rivals are not included. */
@@ -132,7 +132,7 @@ export class TestLocks {
    * @throws Error when the key is already held
    */
   contend(key: string, holder = 'somebody else'): Rival {
-    checkKey(key, 'contend()');
+    key = canonicalKey(checkKey(key, 'contend()'));
     const before = this.holder(key);
     if (before !== undefined) {
       throw new Error(
@@ -154,7 +154,7 @@ export class TestLocks {
    * @throws Error when the code under test does not hold it
    */
   lose(key: string): void {
-    const now = this.#memory.inspectSync(key);
+    const now = this.#memory.inspectSync(canonicalKey(key));
     const holds = (now?.holders ?? [now]).flatMap((holder) => this.#holds.get(holder?.owner ?? '') ?? []);
     if (holds.every(({ onLost }) => onLost === undefined)) {
       const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no callback runs under it`;

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers';
 import { isLockError, LockErrorCode, type LockError } from '../core/errors/index.js';
-import { checkKey } from '../core/keys/index.js';
+import { canonicalKey, checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
 import { saysTransactionEnded } from '../sql/library-errors.js';
@@ -16,7 +16,7 @@ import {
 
 /** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {
-  /** The locked key. */
+  /** The locked key, with its UUIDs and ObjectIds in lower case. */
   readonly key: string;
   /**
    * A token for fencing writes outside the database, or `undefined` without `fencing: true`. It is greater than that of
@@ -51,7 +51,7 @@ export function lockInTransaction(
  *
  * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
  *   passes to its transaction callback
- * @param key the key to lock, compared byte by byte
+ * @param key the key to lock, compared byte by byte, apart from the case of UUIDs and ObjectIds
  * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
  *   usable
  * @throws LockTransactionError when the transaction is a deadlock victim, has an old snapshot or cannot continue;
@@ -72,7 +72,7 @@ export async function lockInTransaction(
   options: TransactionLockOptions = {},
 ): Promise<TransactionHold> {
   const callSite = 'lockInTransaction()';
-  checkKey(key, callSite);
+  key = canonicalKey(checkKey(key, callSite));
   const session = transactionOf(tx, callSite);
   if (session.dialect === 'sqlite') {
     throw optionError(

@@ -254,26 +254,14 @@ describe('under the coverage instrumentation of Jest', () => {
   });
 });
 
-it.each([
-  ['asSent', 2],
-  ['canonical', 1],
-] as const)('one UUID in upper and lower case redeems a coupon through %s() %d times', async (method, times) => {
+it('one UUID in upper and lower case redeems a coupon once', async () => {
   @Injectable()
   class Coupons {
     readonly redeemed: string[] = [];
 
-    @DistributedLock('coupon:<id>')
-    asSent(id: string): Promise<void> {
-      return this.redeem(id);
-    }
-
-    @DistributedLock((id: string) => lockKey`coupon:${id.toLowerCase()}`)
-    canonical(id: string): Promise<void> {
-      return this.redeem(id);
-    }
-
     /** Compares as a `uuid` column does. */
-    private async redeem(id: string): Promise<void> {
+    @DistributedLock('coupon:<id>')
+    async redeem(id: string): Promise<void> {
       if (this.redeemed.includes(id.toLowerCase())) return;
       await elapse(10);
       this.redeemed.push(id.toLowerCase());
@@ -281,6 +269,6 @@ it.each([
   }
   await using app = await start(Coupons);
   const id = '9b2f6c1e-7d4a-4e0b-a3c5-5f8e1d2c7b6a';
-  await Promise.all([id, id.toUpperCase()].map((each) => app.instance[method](each)));
-  expect(app.instance.redeemed).toHaveLength(times);
+  await Promise.all([id, id.toUpperCase()].map((each) => app.instance.redeem(each)));
+  expect(app.instance.redeemed).toHaveLength(1);
 });

@@ -38,6 +38,7 @@ export interface LockRequest extends KeyOptions {
 /** A request for one or more keys, all or none. */
 export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention' | 'shouldRetry'> {
   readonly backend: Backend;
+  /** Canonical, so that the spellings of an ID share one lock. */
   readonly keys: readonly string[];
   readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'>;
   /** One template for all keys, or one for each. */

@@ -13,7 +13,10 @@ export interface Tick {
 /** The prefix of all claims. No lock key can start with it, because `checkKey()` takes it for a placeholder. */
 export const CLAIM_PREFIX = '<tick>:';
 
-/** Returns the key under which a tick of a job is claimed. */
+/**
+ * Returns the key under which a tick of a job is claimed. The job's key stays as it is spelled: no client chooses it,
+ * and beside an instance of 0.1.0, its canonical form would let a tick run twice.
+ */
 export function claimKey(jobKey: string, tick: Tick): string {
   return `${CLAIM_PREFIX}${jobKey}:${tick.id}`;
 }

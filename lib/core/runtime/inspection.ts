@@ -3,6 +3,7 @@ import type { Backend } from '../engine/backend/backend.js';
 import { fencingToken } from '../engine/holding/hand-off.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import { CLAIM_PREFIX } from '../jobs/tick.js';
+import { canonicalKey } from '../keys/index.js';
 import { readOptions, rules, type RulesFor } from '../options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
@@ -59,7 +60,7 @@ export function readListOptions(options: ListOptions): ListRequest & { readonly 
 
 export async function inspect(engine: LockEngine, backend: Backend, key: string): Promise<LockInspection | undefined> {
   const found = await engine.inspect(backend, key);
-  return found && toInspection(engine, backend, key, found);
+  return found && toInspection(engine, backend, canonicalKey(key), found);
 }
 
 export async function list(engine: LockEngine, backend: Backend, request: ListRequest): Promise<LockInspection[]> {

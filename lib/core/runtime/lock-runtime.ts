@@ -4,8 +4,8 @@ import type { Lock, LockBody } from '../engine/holding/lock.js';
 import { decodeHandle, detachedOwner } from '../engine/holding/transfer.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import type { BodyCall, LockCall } from '../engine/lock-request.js';
-import type { LockContendedError } from '../errors/index.js';
-import { checkKeys } from '../keys/index.js';
+import { LockLostError, type LockContendedError } from '../errors/index.js';
+import { canonicalKey, checkKeys } from '../keys/index.js';
 import {
   checkTemplates,
   resolveOptions,
@@ -53,7 +53,7 @@ export class LockRuntime {
     { signal, bodySignal, endless, shouldRetry }: CallControls = {},
   ): Promise<T> {
     const callSite = 'withLock()';
-    const keys = checkKeys(givenKeys, callSite);
+    const keys = checkKeys(givenKeys, callSite).map(canonicalKey);
     const options = this.resolve(givenOptions, callSite);
     const call: BodyCall<T> = {
       backend: this.backendFor(options, callSite),
@@ -74,7 +74,7 @@ export class LockRuntime {
   manualCall(key: string, options: ResolvedLockOptions, callSite: string): LockCall {
     return {
       backend: this.backendFor(options, callSite),
-      keys: [key],
+      keys: [canonicalKey(key)],
       options: options.reentrant ? { ...options, reentrant: false } : options,
       template: checkTemplates(options.template, [key], callSite),
       signal: options.signal,
@@ -142,5 +142,10 @@ export async function resume(runtime: LockRuntime, handle: string, given: Resume
     options,
     template: checkTemplates(options.template, keys, CALL_SITE),
   };
+  // 0.1.0 locked a key as it was spelled. Without the canonical key, its lock has excluded no caller of this release.
+  const exposed = keys.find((key) => !keys.includes(canonicalKey(key)));
+  if (exposed !== undefined && options.enabled) {
+    throw new LockLostError(exposed, 'release 0.1.0 locked its ID in upper case, so others may have held it since');
+  }
   return runtime.engine.resume(call, secrets.map(detachedOwner));
 }

@@ -273,8 +273,14 @@ describe(`lockInTransaction on ${SERVER_NAME}`, () => {
     await connection.query('DROP TABLE tx_slow, tx_slow_fence');
   });
 
-  it('compares keys byte by byte', async () => {
-    const base = randomUUID();
+  it('takes one UUID in upper and lower case for one key', async () => {
+    const key = randomUUID();
+    expect(await lockInTransaction(await begin(), key.toUpperCase(), { wait: 0 })).toMatchObject({ key });
+    await expect(lockInTransaction(await begin(), key, { wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+  });
+
+  it('compares other text byte by byte', async () => {
+    const base = `key:${randomUUID()}`;
     const long = base.padEnd(2_047, 'x');
     const keys = [
       base,

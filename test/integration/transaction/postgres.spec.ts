@@ -285,8 +285,16 @@ describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
     await Promise.all([tx.query('COMMIT'), holder.query('COMMIT')]);
   });
 
-  it('compares keys byte by byte', async () => {
-    const base = randomUUID();
+  it('takes one UUID in upper and lower case for one key', async () => {
+    const key = randomUUID();
+    expect(await lockInTransaction(await begin(), key.toUpperCase(), { mode, wait: 0 })).toMatchObject({ key });
+    await expect(lockInTransaction(await begin(), key, { mode, wait: 0 })).rejects.toMatchObject({
+      code: 'LOCK_CONTENDED',
+    });
+  });
+
+  it('compares other text byte by byte', async () => {
+    const base = `key:${randomUUID()}`;
     const long = base.padEnd(2_047, 'x');
     const keys = [
       base,

@@ -26,3 +26,9 @@ describe('matching a key to a template', () => {
     expect(matches('r:<a>-<b>-<c>-<d>:x', `r:${'-'.repeat(SIZE)}:x`)).toBe(true);
   });
 });
+
+it('finds a template whose fixed text has an ID in upper case', () => {
+  const templates = new Templates();
+  templates.add('shop:65F1A2B3C4D5E6F7A8B9C0DE:<id>');
+  expect(templates.of('shop:65f1a2b3c4d5e6f7a8b9c0de:7')).toBe('shop:65F1A2B3C4D5E6F7A8B9C0DE:<id>');
+});

@@ -1,4 +1,5 @@
 import { AsyncContext } from '../../../utils/async-context.js';
+import { canonicalKey } from '../../keys/index.js';
 import type { Backend } from '../backend/backend.js';
 import type { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
@@ -45,7 +46,9 @@ export class CallChain {
 
   /** Returns the innermost lock, or the innermost one that includes `key`. It may be lost. */
   current(key?: string): Lock | undefined {
-    return this.#entries().find(({ holds }) => key === undefined || holds.keys.includes(key))?.lock;
+    // The key is not validated, and an invalid one is not held.
+    const wanted = typeof key === 'string' ? canonicalKey(key) : key;
+    return this.#entries().find(({ holds }) => wanted === undefined || holds.keys.includes(wanted))?.lock;
   }
 
   /** Returns the chain's holds of a key, innermost first. They may be lost. */

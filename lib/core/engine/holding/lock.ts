@@ -5,7 +5,7 @@ import type { Duration } from '../../options/duration.js';
 export interface Lock extends AsyncDisposable {
   /** The locked key. For a lock on several keys, all of them, sorted and joined with `, `. */
   readonly key: string;
-  /** The locked keys, sorted and without duplicates. */
+  /** The locked keys, sorted and without duplicates. Their UUIDs and ObjectIds are in lower case. */
   readonly keys: readonly string[];
   /** The name of the store in the module. */
   readonly store: string;
