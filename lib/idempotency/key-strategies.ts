@@ -8,7 +8,8 @@ import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.j
 import { fingerprintOf } from '../core/fingerprint.js';
 import { readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
 import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js';
-import { operationName, refuseUnscopedHeader, type KeyFunction, type Operation } from './operation.js';
+import type { KeyFunction } from './key-values.js';
+import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 

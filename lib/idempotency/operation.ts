@@ -1,13 +1,10 @@
 // Keeps the records of two methods apart, and those of two clients.
 import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
-import { declaredParameters, namesUsedBy } from '../core/keys/parameters.js';
-import { parseTemplate, type Placeholder } from '../core/keys/template.js';
 import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
 import { SCOPE_EXAMPLE } from './header-key.js';
-
-export type KeyFunction = (...args: never[]) => string;
+import { isFromClient, valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 
 /** What keeps the records of a method apart from those of others. */
 export interface Operation {
@@ -103,21 +100,16 @@ export function refuseUnscopedHeader(
   parameters: RouteParameters = new Map(),
   instance?: unknown,
 ): void {
-  const isConstant = ({ root, text }: Placeholder): boolean =>
-    root === 'this' && new NameTemplate(`<${text}>`, info.callSite).tryResolve(instance) !== undefined;
-  const paths =
-    typeof key === 'string'
-      ? parseTemplate(key, info.callSite)
-          .placeholders.filter((each) => !isConstant(each))
-          .map((placeholder) => requestPathOf(placeholder, info, parameters))
-      : usedPositions(key).map((position) => parameters.get(position));
-  const fromRequest = paths.map((path) => (path?.[0] === 'raw' ? path.slice(1) : path));
-  const header = fromRequest.findLast((path) => path?.[0] === 'headers');
-  if (
-    header === undefined ||
-    !fromRequest.every((path) => ['headers', 'body', 'query', 'params'].includes(path?.[0] ?? ''))
-  )
-    return;
+  // A function that reads its instance may find a scope there.
+  const isConstant = ({ text }: KeyValue): boolean =>
+    typeof key === 'string' &&
+    text.startsWith('this.') &&
+    new NameTemplate(`<${text}>`, info.callSite).tryResolve(instance) !== undefined;
+  // A function of the whole request may read an identity from the header of a trusted gateway.
+  const checked = typeof key === 'string' ? parameters : new Map([...parameters].filter(([, path]) => path.length > 0));
+  const values = valuesOf(key, info, checked).filter((value) => !isConstant(value));
+  const header = values.findLast(({ source }) => source?.[0] === 'headers')?.source;
+  if (header === undefined || !values.every(isFromClient)) return;
   const name = show(header[1] ?? 'Idempotency-Key');
   throw optionError(
     info.callSite,
@@ -127,28 +119,5 @@ export function refuseUnscopedHeader(
       'For a webhook, which is redelivered with the same ID after a 4xx response, verify the signature in a guard, and use ' +
       `@Idempotent(header(${name}, { scope: 'global', required: true }), ` +
       '{ fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 })',
-  );
-}
-
-function requestPathOf(
-  { root, path }: Placeholder,
-  { method, named }: MethodInfo,
-  parameters: RouteParameters,
-): readonly string[] | undefined {
-  const position = /^\d+$/.test(root)
-    ? Number(root)
-    : (named.get(root) ?? declaredParameters(method).names.findIndex((names) => names.includes(root)));
-  if (position === -1) return root === 'ctx' ? path : undefined;
-  const start = parameters.get(position);
-  return start && [...start, ...path];
-}
-
-/** Returns the positions of the parameters that a function uses. */
-function usedPositions(key: KeyFunction): number[] {
-  const used = namesUsedBy(key);
-  // A function that reads its instance may find a scope there.
-  if (used.has('this')) return [];
-  return declaredParameters(key).names.flatMap((names, position) =>
-    names.some((name) => used.has(name)) ? [position] : [],
   );
 }

@@ -202,7 +202,7 @@ function requireReadable(
  */
 function alternativesTo({ root, path }: Placeholder, method: AnyFunction): string {
   const written = (starts: readonly string[]) => starts.map((start) => `<${[start, ...path].join('.')}>`).join(' or ');
-  const declared = parameterPaths(method);
+  const declared = [...parameterPaths(method).values()];
   const matching = declared.filter((each) => each.endsWith(`.${root}`));
   const forParameter = `Mark the parameter with @LockKey('${root}').`;
   // A wrapper or an old compile target hides the destructuring too.

@@ -36,23 +36,24 @@ export function declaredParameters(method: AnyFunction): { readonly names: strin
   const positional = parsed.params.filter(({ type }) => type !== 'RestElement');
   return {
     names: positional.map((pattern, index) => namesIn(pattern, 'computed', [index, '']).map(([name]) => name)),
-    isComplete: positional.length === parsed.params.length && !variablesIn(parsed.body).includes('arguments'),
+    isComplete:
+      positional.length === parsed.params.length && referencesIn(parsed.body).every(([name]) => name !== 'arguments'),
   };
 }
 
 /**
- * Returns the position and path of each value that the parameters name: `0` and `1.body.id` for
+ * Returns the position and path of each value that the parameters name: `user` is `0` and `id` is `1.body.id` for
  * `(user, { body: { id } })`. A minifier does not change them.
  */
-export function parameterPaths(method: AnyFunction): string[] {
+export function parameterPaths(method: AnyFunction): ReadonlyMap<string, string> {
   const { params = [] } = parseFunction(method) ?? {};
-  return params.flatMap((pattern, index) => pathsIn(pattern, String(index)));
+  return new Map(params.flatMap((pattern, index) => pathsIn(pattern, String(index))));
 }
 
-function pathsIn(node: Pattern | null, path: string): string[] {
+function pathsIn(node: Pattern | null, path: string): (readonly [name: string, path: string])[] {
   switch (node?.type) {
     case 'Identifier':
-      return [path];
+      return [[node.name, path]];
     case 'AssignmentPattern':
       return pathsIn(node.left, path);
     case 'ArrayPattern':
@@ -66,23 +67,37 @@ function pathsIn(node: Pattern | null, path: string): string[] {
   }
 }
 
+/** A variable, and the properties that are read from it: `['order', 'id']`. */
+type Reference = readonly [variable: string, ...path: string[]];
+
 /**
- * Returns the variables that the body of a function mentions, including its own `this` and `arguments`. Comments,
- * strings and the names of properties do not count. The result is empty if the source cannot be parsed.
+ * Returns the variables that the body of a function mentions, including its own `this` and `arguments`. Comments and
+ * strings do not count, and neither does the name of a method that is called. The result is empty if the source cannot
+ * be parsed.
  */
-export function namesUsedBy(method: AnyFunction): ReadonlySet<string> {
+export function referencesOf(method: AnyFunction): Reference[] {
   const body = parseFunction(method)?.body;
-  return new Set(body && variablesIn(body));
+  return body ? referencesIn(body) : [];
 }
 
-function variablesIn(node: AnyNode): string[] {
+function referencesIn(node: AnyNode): Reference[] {
+  const reference = asReference(node);
+  if (reference !== undefined) return [reference];
+  if (node.type === 'MemberExpression' && !node.computed) return referencesIn(node.object);
+  if (node.type === 'Property' && !node.computed) return referencesIn(node.value);
+  if (node.type === 'CallExpression' && node.callee.type === 'MemberExpression' && !node.callee.computed)
+    return [node.callee.object, ...node.arguments].flatMap(referencesIn);
+  const references = Object.values(node).flat().filter(isNode).flatMap(referencesIn);
+  const hasOwnThis = node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration';
+  return hasOwnThis ? references.filter(([name]) => name !== 'this' && name !== 'arguments') : references;
+}
+
+function asReference(node: AnyNode): Reference | undefined {
   if (node.type === 'Identifier') return [node.name];
   if (node.type === 'ThisExpression') return ['this'];
-  if (node.type === 'MemberExpression' && !node.computed) return variablesIn(node.object);
-  if (node.type === 'Property' && !node.computed) return variablesIn(node.value);
-  const names = Object.values(node).flat().filter(isNode).flatMap(variablesIn);
-  const hasOwnThis = node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration';
-  return hasOwnThis ? names.filter((name) => name !== 'this' && name !== 'arguments') : names;
+  if (node.type !== 'MemberExpression' || (node.computed && node.property.type !== 'Literal')) return undefined;
+  const owner = asReference(node.object);
+  return owner && [...owner, nameOf(node.property)];
 }
 
 function isNode(value: unknown): value is AnyNode {
