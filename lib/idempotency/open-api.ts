@@ -1,0 +1,95 @@
+// Writes the metadata that @nestjs/swagger reads, without loading that package. See PRIVATE-APIS.md.
+import { HttpStatus, RequestMethod } from '@nestjs/common';
+import { HTTP_CODE_METADATA, METHOD_METADATA } from '@nestjs/common/constants.js';
+import { routeParameters } from '../nest/nest-internals.js';
+
+const PARAMETERS = 'swagger/apiParameters';
+const CLASS_HEADERS = 'swagger/apiHeaders';
+const RESPONSES = 'swagger/apiResponse';
+
+const ERRORS = {
+  400: 'The request is invalid, or its idempotency key is missing or malformed.',
+  409: 'A request with this idempotency key is still being processed. Retry later with the same key.',
+  410: 'A request with this idempotency key was processed, but its response is not available.',
+  422: 'This idempotency key was already used with a different request.',
+  503: 'The service is unavailable. Retry later with the same idempotency key.',
+};
+
+interface Header {
+  readonly header: string;
+  readonly required: boolean;
+}
+
+/** What the CLI plugin has found out about a method, if it generates a metadata file, as it does with SWC. */
+interface PluginMetadata {
+  readonly type?: unknown;
+  readonly responses?: readonly { readonly status: number; readonly description: string }[];
+}
+
+/**
+ * Adds the header of an idempotent route, and its error statuses, to the OpenAPI document. Whatever the application
+ * documents itself takes precedence.
+ */
+export function describeHeader(prototype: object, name: string | symbol, header: Header): void {
+  // Deferred until all decorators of the class have run. A lifecycle hook would be too late: the document can be
+  // created before `app.init()`, or in preview mode, which instantiates no provider.
+  void Promise.resolve().then(() => {
+    const handler: unknown = Reflect.getOwnPropertyDescriptor(prototype, name)?.value;
+    if (typeof handler !== 'function' || typeof name !== 'string') return;
+    addParameter(prototype.constructor, name, handler, header);
+    addResponses(prototype.constructor, name, handler);
+  });
+}
+
+function addParameter(controller: object, name: string, handler: object, { header, required }: Header): void {
+  const isHeader = (given: unknown): boolean => String(given).toLowerCase() === header.toLowerCase();
+  const listOf = (key: string, target: object) =>
+    (Reflect.getMetadata(key, target) ?? []) as readonly { readonly in?: string; readonly name?: string }[];
+  const declared = listOf(PARAMETERS, handler);
+  const all = [...declared, ...listOf(CLASS_HEADERS, controller)];
+  if (all.some((each) => each.in === 'header' && isHeader(each.name))) return;
+
+  // Before version 12, Swagger merges a parameter with that of `@Headers()` only if they are spelled alike.
+  const paths = [...routeParameters(controller, name).values()];
+  const parameter = {
+    name: paths.find((path) => path[0] === 'headers' && isHeader(path[1]))?.[1] ?? header,
+    in: 'header',
+    required,
+    description: 'A unique key for this operation, such as a UUID. A retry with the same key gets the first response.',
+    schema: { type: 'string' },
+  };
+  Reflect.defineMetadata(PARAMETERS, [...declared, parameter], handler);
+}
+
+function addResponses(controller: object, name: string, handler: object): void {
+  const declared = Reflect.getMetadata(RESPONSES, handler) as object | undefined;
+  const ofClass = (Reflect.getMetadata(RESPONSES, controller) ?? {}) as object;
+  const isPost = Reflect.getMetadata(METHOD_METADATA, handler) === RequestMethod.POST;
+  const httpCode = Reflect.getMetadata(HTTP_CODE_METADATA, handler) as number | undefined;
+
+  const responses = (): object => {
+    const { type, responses: thrown = [] } = pluginMetadata(controller, name) ?? {};
+    const ofPlugin = Object.fromEntries(thrown.map(({ status, description }) => [status, { description }]));
+    const errors = Object.entries(ERRORS).filter(([status]) => !(status in ofClass || status in ofPlugin));
+    const success = { description: '', type: [type].flat()[0], isArray: Array.isArray(type) };
+    return {
+      ...Object.fromEntries(errors.map(([status, description]) => [status, { description }])),
+      // Swagger adds these only to a method that has no responses.
+      ...(declared ?? { [httpCode ?? (isPost ? HttpStatus.CREATED : HttpStatus.OK)]: success, ...ofPlugin }),
+    };
+  };
+  // Evaluated when Swagger reads it, because the plugin's metadata file is loaded just before that.
+  const onDemand: ProxyHandler<object> = {
+    ownKeys: () => Reflect.ownKeys(responses()),
+    getOwnPropertyDescriptor: (_, key) => Reflect.getOwnPropertyDescriptor(responses(), key),
+    get: (_, key): unknown => Reflect.get(responses(), key),
+  };
+  Reflect.defineMetadata(RESPONSES, new Proxy({}, onDemand), handler);
+}
+
+function pluginMetadata(controller: object | null, name: string): PluginMetadata | undefined {
+  if (controller === null) return undefined;
+  const factory = Reflect.get(controller, '_OPENAPI_METADATA_FACTORY') as
+    (() => Partial<Record<string, PluginMetadata>>) | undefined;
+  return factory?.()[name] ?? pluginMetadata(Reflect.getPrototypeOf(controller), name);
+}
