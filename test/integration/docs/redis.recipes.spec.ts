@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Controller,
   Injectable,
@@ -32,7 +32,7 @@ import { TestServices } from '../../support/test-services.js';
 import { exampleWith, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
-import { until } from '../../support/time.js';
+import { elapse, until } from '../../support/time.js';
 
 class Catalog {}
 class Carts {}
@@ -225,36 +225,65 @@ describe('the optional lock', () => {
 });
 
 describe('the cache recipe', () => {
-  /** Starts ten calls on each instance, and returns once one is loading and the others wait for the lock. */
-  async function stampede(load: () => Promise<string>) {
-    const recipe = await start('ProductService', Catalog, { load });
-    const services = apps.map((app) => app.get<{ describe(sku: string): Promise<string> }>(recipe));
-    const calls = services.flatMap((service) => Array.from({ length: 10 }, () => service.describe('tea')));
-    const results = Promise.all(calls.map((call) => call.catch((error: unknown) => (error as Error).message)));
-    await until(async () => {
-      const seen = await Promise.all(apps.map((app) => app.get(LockService).inspect('fill:product:tea')));
-      return seen.reduce((sum, each) => sum + (each?.localWaiters ?? 0), 0) === 19;
-    });
-    return { results };
+  interface Products {
+    describe(sku: string): Promise<string>;
   }
 
-  it('loads a missing entry once for all callers', async () => {
-    const { open, opened } = gate();
-    const load = jest.fn(() => opened.then(() => 'green tea'));
-    const { results } = await stampede(load);
-    open();
-    expect(await results).toEqual(Array(20).fill('green tea'));
-    expect(load).toHaveBeenCalledTimes(1);
+  /** Resolves to the result or the error message of each call. */
+  const stampede = (services: Products[], callsEach: number) =>
+    Promise.all(
+      services.flatMap((service) =>
+        Array.from({ length: callsEach }, () =>
+          service.describe('tea').catch((error: unknown) => (error as Error).message),
+        ),
+      ),
+    );
+
+  it('loads a missing entry once for all instances, and again as soon as it is deleted', async () => {
+    const load = jest.fn(() => setTimeout(100, 'black tea')).mockImplementationOnce(() => setTimeout(100, 'green tea'));
+    const recipe = await start('ProductService', Catalog, { load });
+    const services = apps.map((app) => app.get<Products>(recipe));
+    expect(await stampede(services, 10)).toEqual(Array(20).fill('green tea'));
+    await redis.del('product:tea');
+    expect(await stampede(services, 10)).toEqual(Array(20).fill('black tea'));
+    expect(await redis.get('product:tea')).toBe('black tea');
+    expect(load).toHaveBeenCalledTimes(2);
   });
 
-  it('lets the next waiter load the entry after a failure', async () => {
-    const { open, opened } = gate();
-    const load = jest.fn(async () => 'green tea');
-    load.mockImplementationOnce(() => opened.then(() => Promise.reject(new Error('database down'))));
-    const { results } = await stampede(load);
-    open();
-    expect((await results).sort()).toEqual(['database down', ...Array(19).fill('green tea')]);
-    expect(load).toHaveBeenCalledTimes(2);
+  describe('with the default options, and a load of 7 s', () => {
+    beforeEach(() => void jest.useFakeTimers({ doNotFake: ['nextTick', 'setImmediate'] }));
+    afterEach(() => void jest.useRealTimers());
+
+    /** Makes 100 calls on each of three instances, in virtual time. */
+    async function outcomes(load: () => Promise<string>): Promise<string[]> {
+      const ProductService = await classNamed('ProductService');
+      const [store, entries] = [memoryStore(), new Map<string, string>()];
+      const cache = { get: async (key: string) => entries.get(key) ?? null, set: entries.set.bind(entries) };
+      const providers = [ProductService, { provide: Redis, useValue: cache }, { provide: Catalog, useValue: { load } }];
+      const instances = [];
+      while (instances.length < 3) {
+        const app = await compile({ imports: [LockModule.forRoot({ store })], providers });
+        instances.push(await app.init());
+      }
+      const services = instances.map((app) => app.get<Products>(ProductService));
+      const results = stampede(services, 100);
+      await jest.advanceTimersByTimeAsync(120_000);
+      await Promise.all(instances.map((app) => app.close()));
+      return results;
+    }
+
+    it('gives the value to all of 300 callers', async () => {
+      const load = jest.fn(() => elapse(7_000, 'green tea'));
+      expect(await outcomes(load)).toEqual(Array(300).fill('green tea'));
+      expect(load).toHaveBeenCalledTimes(1);
+    });
+
+    it('fails the callers of one instance with the error of its load, and lets the next instance load', async () => {
+      const load = jest.fn(() => elapse(7_000, 'green tea'));
+      load.mockImplementationOnce(() => elapse(7_000).then(() => Promise.reject(new Error('database down'))));
+      expect(await outcomes(load)).toEqual([...Array(100).fill('database down'), ...Array(200).fill('green tea')]);
+      expect(load).toHaveBeenCalledTimes(2);
+    });
   });
 });
 
