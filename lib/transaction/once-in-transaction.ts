@@ -1,5 +1,5 @@
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
-import { checkKey } from '../core/keys/index.js';
+import { canonicalKey, checkKey } from '../core/keys/index.js';
 import {
   optionError,
   optionsAndBody,
@@ -89,6 +89,7 @@ const enclosingCalls = new AsyncContext<
  * rollback cannot undo a charge made through another service.
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
+ * @param key identifies the call. A UUID or an ObjectId in it means the same in upper and in lower case
  * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set.
  *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`, and a warning is
  *   logged once for each class
@@ -158,7 +159,7 @@ export async function onceInTransaction<T>(
  * queued calls, which would run after the rollback. Contention does not, because the caller may catch it and commit.
  */
 async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>): Promise<T> {
-  const self = { transaction: table.transaction, row: `${table.name}:${key}`, running: true };
+  const self = { transaction: table.transaction, row: `${table.name}:${canonicalKey(key)}`, running: true };
   const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
   const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
   if (rows.includes(self.row)) {
@@ -179,18 +180,28 @@ async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>):
   }
 }
 
+/**
+ * A key that is not canonical has two rows. The canonical one is shared by all spellings. The one as spelled is where
+ * 0.1.0 locks, reads and writes.
+ */
 async function replayOrRun<T>(
   table: OnceTable,
   key: string,
   body: () => T | Promise<T>,
   codec: ResultCodec<T>,
 ): Promise<OnceResult<T, unknown>> {
-  const found = await table.read(key);
-  if (found !== undefined) return { first: false, result: await replay(found, key, codec) };
+  const spellings = new Set([key, canonicalKey(key)]);
+  let waited = 0;
+  for (const spelling of spellings) {
+    const start = performance.now();
+    const found = await table.read(spelling, waited);
+    if (found !== undefined) return { first: false, result: await replay(found, key, codec) };
+    waited += performance.now() - start;
+  }
+  const write = async (stored: string): Promise<void> => {
+    for (const spelling of spellings) await table.write(spelling, stored);
+  };
   const result = await body();
-  await deferErrors(
-    result,
-    writeResult((stored) => table.write(key, stored), key, result, codec),
-  );
+  await deferErrors(result, writeResult(write, key, result, codec));
   return { first: true, result };
 }

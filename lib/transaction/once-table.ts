@@ -21,8 +21,12 @@ export interface OnceTable {
   readonly name: string;
   /** Whether `read()` takes long enough to notice a rollback that the caller is about to send. */
   readonly detectsRollback: boolean;
-  /** Locks the row of a key, and returns its stored result, if any. */
-  read(key: string): Promise<string | undefined>;
+  /**
+   * Locks the row of a key, and returns its stored result, if any.
+   *
+   * @param waited how much of its `wait` the call has used, in ms
+   */
+  read(key: string, waited: number): Promise<string | undefined>;
   write(key: string, stored: string): Promise<unknown>;
 }
 
@@ -93,9 +97,9 @@ export async function serverTable(
     transaction: await identifyTransaction(session, subject, settings),
     name: table,
     detectsRollback: true,
-    async read(key) {
+    async read(key, waited) {
       const id = idOf(key);
-      await lockInSession(session, `once:${key}`, settings);
+      await lockInSession(session, `once:${key}`, { ...settings, wait: Math.max(0, settings.wait - waited) });
       // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
       const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
       await reserve(() => session.execute(insert), key);

@@ -10,6 +10,7 @@ import { sqliteSchema } from '../../../lib/stores/sql/sqlite/index.js';
 import { fakeLockService } from '../../../lib/testing/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { nextTurn } from '../../support/time.js';
+import { onceRepeats } from './repeats.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'once-'));
 const file = join(folder, 'shop.db');
@@ -50,6 +51,14 @@ it('runs the callback once per key in an SQLite transaction, and again after a r
     /no transaction open. Run BEGIN IMMEDIATE first/,
   );
 });
+
+onceRepeats(() => ({
+  tx: () => first,
+  async sql(text) {
+    const statement = first.prepare<[], Record<string, unknown>>(text);
+    return statement.reader ? statement.all() : [{ ...statement.run() }];
+  },
+}));
 
 describe('the advice to run BEGIN IMMEDIATE', () => {
   const refusal = (tx: object) => onceInTransaction(tx as never, 'k', () => 1);

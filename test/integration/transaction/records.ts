@@ -1,7 +1,9 @@
 import { afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { onceInTransaction, type OnceOptions } from '../../../lib/transaction/index.js';
 import type { Connection } from './concurrent-work.js';
+import { onceRepeats } from './repeats.js';
 
 const SQL = {
   postgres: { key: 'key', minutesLeft: 'extract(epoch FROM expires_at - now()) / 60' },
@@ -22,6 +24,34 @@ export function onceRecords(dialect: keyof typeof SQL, connect: () => Promise<Co
       await other.sql('COMMIT');
       return outcome;
     }
+
+    onceRepeats(() => mine);
+
+    it('waits for the transaction that has its UUID in the other case', async () => {
+      const key = `a${randomUUID().slice(1)}`;
+      await Promise.all([mine.sql('BEGIN'), other.sql('BEGIN')]);
+      await onceInTransaction(other.tx(), key, () => 'paid');
+      const call = (options: OnceOptions) => onceInTransaction(mine.tx(), key.toUpperCase(), options, () => 'again');
+      await expect(call({ wait: 0 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
+      const waiting = call({ wait: '1m' });
+      await other.sql('COMMIT');
+      expect(await waiting).toEqual({ first: false, result: 'paid' });
+    });
+
+    it('has one wait for both spellings of its key', async () => {
+      const [key, third] = [`a${randomUUID().slice(1)}`, await connect()];
+      await Promise.all([mine, other, third].map((each) => each.sql('BEGIN')));
+      await onceInTransaction(other.tx(), key, () => 'paid');
+      // This transaction is left with only the lock of the upper case.
+      await onceInTransaction(third.tx(), key.toUpperCase(), { wait: 0 }, jest.fn()).catch(() => undefined);
+      const failure = onceInTransaction(mine.tx(), key.toUpperCase(), { wait: '3s' }, jest.fn()).catch(
+        (error: unknown) => error,
+      );
+      await sleep(2_000);
+      await third.sql('ROLLBACK');
+      expect(await failure).toMatchObject({ code: 'LOCK_CONTENDED', key: `once:${key}` });
+      expect(((await failure) as { waited: number }).waited).toBeLessThan(2_900);
+    });
 
     it('belongs to one key, compared byte by byte', async () => {
       const base = `key:${randomUUID()}`;

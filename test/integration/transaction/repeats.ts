@@ -1,0 +1,43 @@
+import { describe, expect, it } from '@jest/globals';
+import { randomUUID } from 'node:crypto';
+import { onceInTransaction, type OnceOptions } from '../../../lib/transaction/index.js';
+import type { Connection } from './concurrent-work.js';
+
+/** Defines the tests of what a repeated call of `onceInTransaction()` receives, on any database. */
+export function onceRepeats(connection: () => Connection): void {
+  describe('a repeat of onceInTransaction()', () => {
+    /** Commits even after an error, as a caller may. */
+    async function once(key: string, callback: () => unknown, options: OnceOptions = {}) {
+      await connection().sql('BEGIN');
+      try {
+        return await onceInTransaction(connection().tx(), key, options, callback);
+      } finally {
+        await connection().sql('COMMIT');
+      }
+    }
+    const mustNotRun = () => Promise.reject(new Error('the callback has run again'));
+    const countRows = async () =>
+      Number((await connection().sql('SELECT COUNT(*) AS total FROM distributed_lock_once'))[0]!['total']);
+
+    const upper = (id: string) => `${id.slice(0, -1).toUpperCase()}F`;
+    const mixed = (id: string) => `${id.slice(0, -1)}F`;
+    const lower = (id: string) => `${id.slice(0, -1)}f`;
+
+    it.each([
+      ['upper', 'lower', upper, lower, 2],
+      ['lower', 'upper', lower, upper, 1],
+      ['upper', 'mixed', upper, mixed, 2],
+    ])('with a UUID in %s and then in %s case is replayed', async (_, __, first, second, rows) => {
+      const [id, before] = [`a${randomUUID().slice(1)}`, await countRows()];
+      expect(await once(first(id), () => 'paid')).toEqual({ first: true, result: 'paid' });
+      expect(await countRows()).toBe(before + rows);
+      expect(await once(second(id), mustNotRun)).toEqual({ first: false, result: 'paid' });
+    });
+
+    it('within its own callback is refused in the other case too', async () => {
+      const id = randomUUID();
+      const nested = () => onceInTransaction(connection().tx(), upper(id), mustNotRun);
+      await expect(once(lower(id), nested)).rejects.toThrow('uses the same key again');
+    });
+  });
+}
