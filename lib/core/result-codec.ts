@@ -1,6 +1,9 @@
 import { findNonData } from '../utils/plain-data.js';
 import { func, optionError } from './options/rules.js';
 
+/** The default of `maxSize`: the largest result that is stored, in bytes. */
+export const DEFAULT_MAX_SIZE = 1_000_000;
+
 /** Converts a result that is not plain data, such as an entity. Set both functions or neither. */
 export interface ResultCodec<T = unknown> {
   /* eslint-disable @typescript-eslint/no-invalid-void-type -- as methods, they accept narrower parameter types */

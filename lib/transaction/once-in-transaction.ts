@@ -6,9 +6,10 @@ import {
   parseDuration,
   refuseUnknown,
   requireOptions,
+  rules,
   type Duration,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/result-codec.js';
+import { checkCodec, DEFAULT_MAX_SIZE, type ResultCodec } from '../core/result-codec.js';
 import { transactionOf, type SqlClient } from '../sql/executor.js';
 import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
 import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
@@ -16,13 +17,14 @@ import { postgresDdl } from '../sql/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { CALL_SITE, serverTable, sqliteTable, type OnceTable } from './once-table.js';
-import { replay, writeResult } from './once-result.js';
+import { replay, writeResult, type OnceCall } from './once-result.js';
 import { explainFullLockTable, explainTableError } from './transaction-errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction-options.js';
 
 const EXAMPLE = "{ retain: '90d' }";
 const OPTION_NAMES: readonly string[] = [
   'retain',
+  'maxSize',
   'table',
   'schema',
   'wait',
@@ -30,6 +32,7 @@ const OPTION_NAMES: readonly string[] = [
   'serialize',
   'deserialize',
 ];
+const MAX_SIZE = rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1));
 
 /** The options of `onceInTransaction()`. */
 export interface OnceOptions<T = unknown>
@@ -40,6 +43,12 @@ export interface OnceOptions<T = unknown>
    * @default '30d'
    */
   readonly retain?: Duration;
+  /**
+   * The largest result that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with
+   * `IdempotencyNotReplayableError`.
+   * @default 1_000_000
+   */
+  readonly maxSize?: number;
   /**
    * The record table, which must exist: see the feature `'once'` of `postgresSchema()`, `mysqlSchema()` and
    * `sqliteSchema()`.
@@ -99,7 +108,7 @@ const enclosingCalls = new AsyncContext<
  *   `SERIALIZABLE`); retry the transaction
  * @throws LockUnavailableError when PostgreSQL's lock table, which holds the keys of all open transactions, is full;
  *   roll back, and commit in batches
- * @throws IdempotencyNotReplayableError when the callback has run, but its record cannot be read
+ * @throws IdempotencyNotReplayableError when the callback has run, but its result was not stored or cannot be read
  * @throws any error of the callback; roll back, and a later call runs it again
  */
 export function onceInTransaction<T>(tx: SqlClient, key: string, body: () => T | Promise<T>): Promise<OnceResult<T>>;
@@ -129,9 +138,9 @@ export async function onceInTransaction<T>(
     'tx, key',
   );
   refuseUnknown(requireOptions(options, CALL_SITE, EXAMPLE), { callSite: CALL_SITE, example: EXAMPLE }, OPTION_NAMES);
-  const { retain = '30d', table = DEFAULT_TABLES.once, serialize, deserialize, ...lock } = options;
-  const codec = { serialize, deserialize };
-  checkCodec(codec, CALL_SITE);
+  const { retain = '30d', table = DEFAULT_TABLES.once, maxSize, serialize, deserialize, ...lock } = options;
+  checkCodec(options, CALL_SITE);
+  const call = { key, serialize, deserialize, maxSize: MAX_SIZE(maxSize, 'maxSize', CALL_SITE) };
   const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
   const session = transactionOf(tx, CALL_SITE);
   const { dialect } = session;
@@ -151,7 +160,7 @@ export async function onceInTransaction<T>(
   };
   const read: OnceTable['read'] = (...args) => rows.read(...args).catch(explain);
   const write: OnceTable['write'] = (...args) => rows.write(...args).catch(explain);
-  return inTurn(rows, key, () => replayOrRun({ ...rows, read, write }, key, run, codec));
+  return inTurn(rows, key, () => replayOrRun({ ...rows, read, write }, call, run));
 }
 
 /**
@@ -186,22 +195,21 @@ async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>):
  */
 async function replayOrRun<T>(
   table: OnceTable,
-  key: string,
+  call: OnceCall<T>,
   body: () => T | Promise<T>,
-  codec: ResultCodec<T>,
 ): Promise<OnceResult<T, unknown>> {
-  const spellings = new Set([key, canonicalKey(key)]);
+  const spellings = new Set([call.key, canonicalKey(call.key)]);
   let waited = 0;
   for (const spelling of spellings) {
     const start = performance.now();
     const found = await table.read(spelling, waited);
-    if (found !== undefined) return { first: false, result: await replay(found, key, codec) };
+    if (found !== undefined) return { first: false, result: await replay(found, call) };
     waited += performance.now() - start;
   }
   const write = async (stored: string): Promise<void> => {
     for (const spelling of spellings) await table.write(spelling, stored);
   };
   const result = await body();
-  await deferErrors(result, writeResult(write, key, result, codec));
+  await deferErrors(result, writeResult(write, result, call));
   return { first: true, result };
 }

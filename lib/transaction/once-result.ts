@@ -2,7 +2,7 @@
 import { Logger } from '@nestjs/common';
 import { IdempotencyNotReplayableError } from '../core/errors/index.js';
 import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
-import { findNonData } from '../utils/plain-data.js';
+import { findNonData, sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import { deserialize } from '../utils/serialization/deserialize.js';
 import { serialize } from '../utils/serialization/serialize.js';
@@ -11,20 +11,41 @@ import { CALL_SITE } from './once-table.js';
 /** Stored instead of a result. It is not base64, so no result can equal it. */
 const NOT_REPLAYABLE = '-';
 
+const logger = new Logger('onceInTransaction');
+
+/** What a call needs to store or replay its result. */
+export interface OnceCall<T> extends ResultCodec<T> {
+  readonly key: string;
+  /** In bytes. */
+  readonly maxSize: number;
+}
+
 export async function writeResult<T>(
   write: (stored: string) => Promise<unknown>,
-  key: string,
   result: T,
-  codec: ResultCodec<T>,
+  call: OnceCall<T>,
 ): Promise<void> {
   let stored = NOT_REPLAYABLE;
   try {
-    const data = codec.serialize ? await toData(result, codec, CALL_SITE) : plainOrUndefined(result, key);
-    stored = serialize(data).toString('base64');
+    stored = await encode(result, call);
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
     await write(stored);
   }
+}
+
+async function encode<T>(result: T, call: OnceCall<T>): Promise<string> {
+  const { key, maxSize } = call;
+  const data = call.serialize ? await toData(result, call, CALL_SITE) : plainOrUndefined(result, key);
+  const size = sizeOf(data);
+  if (size <= maxSize) return serialize(data).toString('base64');
+  logger.warn(
+    printable(
+      `Repeated calls for "${key}" will fail, because its result has ${size} bytes, but maxSize is ${maxSize}. ` +
+        'Return less from the callback, such as an ID, or raise maxSize.',
+    ),
+  );
+  return NOT_REPLAYABLE;
 }
 
 /** The kinds of result that a warning has named, such as `an instance of Order`. */
@@ -36,7 +57,7 @@ function plainOrUndefined(result: unknown, key: string): unknown {
   if (problem === undefined) return result;
   if (!reportedKinds.has(problem.kind)) {
     reportedKinds.add(problem.kind);
-    new Logger('onceInTransaction').warn(
+    logger.warn(
       printable(
         `Repeated calls for "${key}" will receive undefined, because ${problem.path} is ${problem.kind}, which cannot be stored. ` +
           'Return plain data or nothing from the callback, or set serialize and deserialize. This is logged once for each class.',
@@ -46,13 +67,14 @@ function plainOrUndefined(result: unknown, key: string): unknown {
   return undefined;
 }
 
-export function replay<T>(stored: string, key: string, codec: ResultCodec<T>): unknown {
-  return fromData(decode(stored, key), codec);
+export function replay<T>(stored: string, call: OnceCall<T>): unknown {
+  return fromData(decode(stored, call.key), call);
 }
 
 /** An unreadable record still shows that the callback has run. */
 function decode(stored: string, key: string): unknown {
-  if (stored === NOT_REPLAYABLE) throw new IdempotencyNotReplayableError(key, 'its result could not be serialized');
+  if (stored === NOT_REPLAYABLE)
+    throw new IdempotencyNotReplayableError(key, 'its result was larger than maxSize, or could not be serialized');
   try {
     return deserialize(Buffer.from(stored, 'base64'));
   } catch (error) {

@@ -1,4 +1,5 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
 import { randomUUID } from 'node:crypto';
 import { onceInTransaction, type OnceOptions } from '../../../lib/transaction/index.js';
 import type { Connection } from './concurrent-work.js';
@@ -38,6 +39,32 @@ export function onceRepeats(connection: () => Connection): void {
       const id = randomUUID();
       const nested = () => onceInTransaction(connection().tx(), upper(id), mustNotRun);
       await expect(once(lower(id), nested)).rejects.toThrow('uses the same key again');
+    });
+
+    // A string counts one byte more than its length.
+    it.each([
+      [{}, 999_999],
+      [{ maxSize: 1_200_000 }, 1_199_999],
+      [{ maxSize: 10, serialize: String, deserialize: String }, 9],
+    ])('with %j receives %d characters, and 410 for one more', async (options, length) => {
+      using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+      const [fits, exceeds, text] = [randomUUID(), randomUUID(), 'x'.repeat(length)];
+      await once(fits, () => text, options);
+      expect((await once(fits, mustNotRun, options)).result).toHaveLength(length);
+      expect(warn).not.toHaveBeenCalled();
+
+      expect((await once(exceeds, () => `${text}x`, options)).result).toHaveLength(length + 1);
+      expect(warn.mock.calls).toEqual([[expect.stringContaining(`${length + 2} bytes, but maxSize is ${length + 1}`)]]);
+      await expect(once(exceeds, mustNotRun, options)).rejects.toMatchObject({
+        code: 'IDEMPOTENCY_NOT_REPLAYABLE',
+        status: 410,
+      });
+    });
+
+    it.each([0, 1.5, '1mb', null])('cannot follow a call with maxSize: %j, which is refused', async (maxSize) => {
+      await expect(once(randomUUID(), mustNotRun, { maxSize: maxSize as number })).rejects.toThrow(
+        'but must be a whole number from 1',
+      );
     });
   });
 }
