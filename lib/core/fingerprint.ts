@@ -17,6 +17,17 @@ interface Container {
 }
 
 /**
+ * Returns the option `fingerprint` of a manual call.
+ *
+ * @throws LockOptionsError for a function, which only a decorator takes, or a promise
+ */
+export function checkFingerprint(fingerprint: unknown, callSite: string): unknown {
+  if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
+  const what = typeof fingerprint === 'function' ? 'function' : 'promise';
+  throw optionError(callSite, `fingerprint is a ${what}, but must be the value to compare`);
+}
+
+/**
  * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. As in
  * JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the data, apart from
  * sorting. Clients choose its depth, so this is not recursive.

@@ -1,4 +1,5 @@
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { checkFingerprint, fingerprintOf } from '../core/fingerprint.js';
 import { canonicalKey, checkKey } from '../core/keys/index.js';
 import {
   optionError,
@@ -24,6 +25,7 @@ import { readTransactionOptions, type TransactionLockOptions } from './transacti
 const EXAMPLE = "{ retain: '90d' }";
 const OPTION_NAMES: readonly string[] = [
   'retain',
+  'fingerprint',
   'maxSize',
   'table',
   'schema',
@@ -43,6 +45,11 @@ export interface OnceOptions<T = unknown>
    * @default '30d'
    */
   readonly retain?: Duration;
+  /**
+   * Plain data that identifies the content of the call, such as `{ amount }`. A repeated call with other data, or with
+   * none, fails with `IdempotencyMismatchError`. A record that was stored without a fingerprint is replayed to any call.
+   */
+  readonly fingerprint?: unknown;
   /**
    * The largest result that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with
    * `IdempotencyNotReplayableError`.
@@ -108,6 +115,7 @@ const enclosingCalls = new AsyncContext<
  *   `SERIALIZABLE`); retry the transaction
  * @throws LockUnavailableError when PostgreSQL's lock table, which holds the keys of all open transactions, is full;
  *   roll back, and commit in batches
+ * @throws IdempotencyMismatchError when the key was used with another `fingerprint`; the callback does not run
  * @throws IdempotencyNotReplayableError when the callback has run, but its result was not stored or cannot be read
  * @throws any error of the callback; roll back, and a later call runs it again
  */
@@ -138,9 +146,23 @@ export async function onceInTransaction<T>(
     'tx, key',
   );
   refuseUnknown(requireOptions(options, CALL_SITE, EXAMPLE), { callSite: CALL_SITE, example: EXAMPLE }, OPTION_NAMES);
-  const { retain = '30d', table = DEFAULT_TABLES.once, maxSize, serialize, deserialize, ...lock } = options;
+  const {
+    retain = '30d',
+    table = DEFAULT_TABLES.once,
+    fingerprint,
+    maxSize,
+    serialize,
+    deserialize,
+    ...lock
+  } = options;
   checkCodec(options, CALL_SITE);
-  const call = { key, serialize, deserialize, maxSize: MAX_SIZE(maxSize, 'maxSize', CALL_SITE) };
+  const call = {
+    key,
+    serialize,
+    deserialize,
+    fingerprint: fingerprintOf(checkFingerprint(fingerprint, CALL_SITE), CALL_SITE),
+    maxSize: MAX_SIZE(maxSize, 'maxSize', CALL_SITE),
+  };
   const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
   const session = transactionOf(tx, CALL_SITE);
   const { dialect } = session;

@@ -1,6 +1,6 @@
 // Converts a result of onceInTransaction() to the string that its row holds, and back.
 import { Logger } from '@nestjs/common';
-import { IdempotencyNotReplayableError } from '../core/errors/index.js';
+import { IdempotencyMismatchError, IdempotencyNotReplayableError } from '../core/errors/index.js';
 import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
 import { findNonData, sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
@@ -11,11 +11,19 @@ import { CALL_SITE } from './once-table.js';
 /** Stored instead of a result. It is not base64, so no result can equal it. */
 const NOT_REPLAYABLE = '-';
 
+/**
+ * A fingerprint follows the result, where 0.1.0 ignores it: its base64 decoder skips the dot, and V8 stops reading at
+ * the end of the value.
+ */
+const FINGERPRINT_SUFFIX = /\.([\da-f]{64})$/;
+
 const logger = new Logger('onceInTransaction');
 
 /** What a call needs to store or replay its result. */
 export interface OnceCall<T> extends ResultCodec<T> {
   readonly key: string;
+  /** The digest, or `''` for a call without a fingerprint. */
+  readonly fingerprint: string;
   /** In bytes. */
   readonly maxSize: number;
 }
@@ -30,7 +38,7 @@ export async function writeResult<T>(
     stored = await encode(result, call);
   } finally {
     // Also after an error, because the caller may catch it and commit the effect.
-    await write(stored);
+    await write(call.fingerprint === '' ? stored : `${stored}.${call.fingerprint}`);
   }
 }
 
@@ -68,7 +76,9 @@ function plainOrUndefined(result: unknown, key: string): unknown {
 }
 
 export function replay<T>(stored: string, call: OnceCall<T>): unknown {
-  return fromData(decode(stored, call.key), call);
+  const suffix = FINGERPRINT_SUFFIX.exec(stored);
+  if (suffix !== null && suffix[1] !== call.fingerprint) throw new IdempotencyMismatchError(call.key);
+  return fromData(decode(stored.slice(0, suffix?.index), call.key), call);
 }
 
 /** An unreadable record still shows that the callback has run. */

@@ -48,8 +48,8 @@ interface RecordStatements {
   write(table: string, id: string, result: string, ms: number): string;
 }
 
-// All values are hexadecimal or base64, so they cannot inject SQL. The no-op update still locks the row, so that it
-// cannot be deleted as expired before the result is written.
+// All values are hexadecimal or base64, apart from '-' and '.', so they cannot inject SQL. The no-op update still locks
+// the row, so that it cannot be deleted as expired before the result is written.
 const POSTGRES: RecordStatements = {
   reserve: (table, id, key) =>
     `INSERT INTO ${table} (id, key, result, expires_at)

@@ -66,5 +66,50 @@ export function onceRepeats(connection: () => Connection): void {
         'but must be a whole number from 1',
       );
     });
+
+    describe('with a fingerprint', () => {
+      const FIVE = { fingerprint: { amount: 5, currency: 'EUR' } };
+      const SIX = { fingerprint: { amount: 6, currency: 'EUR' } };
+      const MISMATCH = { code: 'IDEMPOTENCY_MISMATCH', status: 422 };
+
+      it('is replayed only for the same content, in any spelling of its key', async () => {
+        const id = randomUUID();
+        await once(upper(id), () => 'paid', FIVE);
+        for (const key of [upper(id), lower(id)]) {
+          await expect(once(key, mustNotRun, SIX)).rejects.toMatchObject({ ...MISMATCH, key });
+          await expect(once(key, mustNotRun)).rejects.toMatchObject(MISMATCH);
+          const reordered = { fingerprint: { currency: 'EUR', amount: 5 } };
+          expect(await once(key, mustNotRun, reordered)).toEqual({ first: false, result: 'paid' });
+        }
+      });
+
+      it('receives the result of a call that had none', async () => {
+        const key = randomUUID();
+        await once(key, () => 'paid');
+        expect(await once(key, mustNotRun, FIVE)).toEqual({ first: false, result: 'paid' });
+      });
+
+      it('is compared with the content from before the callback', async () => {
+        const [key, fingerprint] = [randomUUID(), { ...FIVE.fingerprint }];
+        await once(key, () => (fingerprint.amount = 6), { fingerprint });
+        expect(await once(key, mustNotRun, FIVE)).toEqual({ first: false, result: 6 });
+      });
+
+      it('is compared even if the result was not stored', async () => {
+        using _ = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
+        const key = randomUUID();
+        await once(key, () => 'paid', { ...FIVE, maxSize: 1 });
+        await expect(once(key, mustNotRun, SIX)).rejects.toMatchObject(MISMATCH);
+        await expect(once(key, mustNotRun, FIVE)).rejects.toMatchObject({ detail: expect.stringContaining('maxSize') });
+      });
+
+      it.each([
+        ['fingerprint is a function, but must be the value to compare', () => 5],
+        ['fingerprint is a promise, but must be the value to compare', Promise.resolve(5)],
+        ['the fingerprint contains an instance of URL', { link: new URL('https://example.com') }],
+      ])('is refused if %s', async (message, fingerprint) => {
+        await expect(once(randomUUID(), mustNotRun, { fingerprint })).rejects.toThrow(message);
+      });
+    });
   });
 }
