@@ -67,6 +67,17 @@ export interface RecordStore {
   /** Sets the owner's unexpired lease to expire `lockTtl` ms from now. Returns whether that lease existed. */
   extend(key: string, owner: string, lockTtl: number): Promise<boolean>;
   /**
+   * Returns the unexpired record of `key` as {@link acquire} would, but changes nothing. Only
+   * `IdempotencyService.inspect()` and `forget()` need this method and the next.
+   */
+  inspect?(key: string): Promise<Exclude<RecordState, { readonly state: 'acquired' }> | undefined>;
+  /**
+   * Deletes an unexpired, completed record, and returns whether there was one. The check and the deletion must be
+   * atomic, or a run that starts between them would lose its lease. A record of an unknown form is kept, because it may
+   * be a lease.
+   */
+  forget?(key: string): Promise<boolean>;
+  /**
    * Calls `notify` when a run of `key` ends in any process, provided that {@link acquire} found it in flight after this
    * subscription began. Notifications can be lost, and none is sent when a lease expires, so waiters still poll slowly.
    * Without this method, they poll frequently.

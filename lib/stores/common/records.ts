@@ -2,6 +2,9 @@ import type { RecordState } from '../../core/contract/index.js';
 import { isObject, optionError } from '../../core/options/index.js';
 import { parseJson } from '../../utils/parse-json.js';
 
+/** The state of a record that exists. */
+export type LiveRecord = Exclude<RecordState, { readonly state: 'acquired' }>;
+
 /**
  * Returns the state of a live record that the caller does not own.
  * @param response the stored JSON, which is used only if the record has no owner
@@ -10,7 +13,7 @@ export function recordState(
   owner: string | null | undefined,
   fingerprint: string,
   response: string | null | undefined,
-): RecordState {
+): LiveRecord {
   if (owner !== null && owner !== undefined) return { state: 'in-flight', fingerprint };
   return { state: 'completed', fingerprint, response: parseJson(response ?? '') };
 }

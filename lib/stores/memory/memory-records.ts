@@ -8,7 +8,7 @@ import {
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../common/key-listeners.js';
-import { recordState } from '../common/records.js';
+import { recordState, type LiveRecord } from '../common/records.js';
 
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
@@ -94,6 +94,16 @@ class MemoryRecords implements RecordStore {
 
   async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
     return this.#change(key, owner, {}, lockTtl);
+  }
+
+  async inspect(key: string): Promise<LiveRecord | undefined> {
+    const found = this.#live(key);
+    return found && recordState(found.owner, found.fingerprint, found.response);
+  }
+
+  async forget(key: string): Promise<boolean> {
+    const found = this.#live(key);
+    return found !== undefined && found.owner === undefined && this.#entries.delete(key);
   }
 
   watch(key: string, notify: () => void): RecordWatch {

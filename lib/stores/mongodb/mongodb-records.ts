@@ -8,7 +8,7 @@ import {
 import { sleep } from '../../utils/clock.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import type { LeaseRequest } from '../common/lease-hold.js';
-import { recordState } from '../common/records.js';
+import { recordState, type LiveRecord } from '../common/records.js';
 import {
   IS_LIVE,
   isHeldBy,
@@ -21,6 +21,8 @@ import {
 } from './lease-collection.js';
 import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
 
+const DEFAULT_COLLECTION = 'idempotency_record';
+
 /**
  * Creates a store for idempotency records in MongoDB 5.0 or later. Each record is one document, which a TTL index
  * deletes about ten minutes after it has expired. A process that waits for a call in flight polls.
@@ -29,8 +31,14 @@ import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from '.
  * @experimental It has not been run on Atlas, and can change in any release.
  */
 export function mongodbRecords(options: MongodbOptions): RecordStore {
-  const settings = readMongodbOptions(options, 'mongodbRecords', 'idempotency_record');
+  const settings = readMongodbOptions(options, 'mongodbRecords', DEFAULT_COLLECTION);
   return duplicable(() => new MongodbRecords(settings));
+}
+
+/** Creates a store for the command line, where creating a missing collection would hide a typo. */
+export function existingMongodbRecords(options: MongodbOptions): RecordStore {
+  const settings = readMongodbOptions(options, 'mongodbRecords', DEFAULT_COLLECTION);
+  return new MongodbRecords({ ...settings, createCollection: false });
 }
 
 /** A record, as it is read. It has an `owner` while its call is in flight, and a `response` afterwards. */
@@ -48,6 +56,12 @@ interface RenewalBatch {
 
 /** How long a renewal waits for others. */
 const BATCH_WINDOW_MS = 20;
+
+const hasType = (field: string, type: string): object => ({ $eq: [{ $type: field }, type] });
+/** Whether a document is an unexpired, completed record in the form that this release writes. */
+const IS_COMPLETED = {
+  $and: [IS_LIVE, hasType('$expiresAt', 'date'), hasType('$owner', 'null'), hasType('$response', 'string')],
+};
 
 class MongodbRecords implements RecordStore {
   readonly name = 'mongodb';
@@ -95,6 +109,17 @@ class MongodbRecords implements RecordStore {
     const { leases, outcomes } = (this.#nextBatch ??= this.#startBatch());
     const index = leases.push({ key, owner, ttl: lockTtl }) - 1;
     return (await outcomes)[index] === true;
+  }
+
+  async inspect(key: string): Promise<LiveRecord | undefined> {
+    const found = await this.#leases.find(key);
+    return found && recordState(found.owner, found.fingerprint, found.response);
+  }
+
+  /** Leaves the empty document to the TTL index, because it lists the cancelled acquisitions. */
+  forget(key: string): Promise<boolean> {
+    const fields = { ...leaseOf(0), ...NO_LEASE, response: null };
+    return this.#leases.update({ key, condition: IS_COMPLETED, fields });
   }
 
   close(): Promise<void> {

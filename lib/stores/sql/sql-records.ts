@@ -4,7 +4,7 @@ import { readText, unlessNull } from '../../sql/results.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
-import { recordState } from '../common/records.js';
+import { recordState, type LiveRecord } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
 import { SqlRunner } from './sql-runner.js';
 import type { SqlListener, SqlServer } from './sql-server.js';
@@ -31,9 +31,17 @@ export interface RecordStatements {
   readonly complete: Statement;
   readonly release: Statement;
   readonly extend: Statement;
+  /** `@id`. Selects the live row like {@link read}, but changes nothing. */
+  readonly inspect: Statement;
+  /** `@id`. Deletes the live row if it is completed. */
+  readonly forget: Statement;
   /** `@limit`. Deletes up to `@limit` expired rows, which it finds through the index. Skips locked rows. */
   readonly sweep: Statement;
 }
+
+type Row = SqlResult['rows'][number];
+
+const ownerOf = (row: Row): string | undefined => unlessNull(row['owner'], 'owner', readText);
 
 /** Stores idempotency records in a table of an SQL server. */
 export class SqlRecords implements RecordStore {
@@ -113,6 +121,16 @@ export class SqlRecords implements RecordStore {
     return this.#change('extend', key, { owner, ttl });
   }
 
+  async inspect(key: string): Promise<LiveRecord | undefined> {
+    const { inspect } = this.#lifecycle.get();
+    const [row] = (await this.#runner.run({ priority: 'call' }, inspect, { id: keyHash(key) })).rows;
+    return row && this.#stateOf(row);
+  }
+
+  forget(key: string): Promise<boolean> {
+    return this.#change('forget', key, {});
+  }
+
   close(): Promise<void> {
     return this.#lifecycle.close();
   }
@@ -155,13 +173,15 @@ export class SqlRecords implements RecordStore {
     for (;;) {
       const [row] = (await run(read)).rows;
       if (row !== undefined) {
-        const holder = unlessNull(row['owner'], 'owner', readText);
-        if (holder === owner) return { state: 'acquired' };
-        const response = unlessNull(row['response'], 'response', readText);
-        return recordState(holder, this.#runner.codec.decode(readText(row['fingerprint'], 'fingerprint')), response);
+        return ownerOf(row) === owner ? { state: 'acquired' } : this.#stateOf(row);
       }
       if (take && hasTaken?.(await run(take))) return { state: 'acquired' };
     }
+  }
+
+  #stateOf(row: Row): LiveRecord {
+    const fingerprint = this.#runner.codec.decode(readText(row['fingerprint'], 'fingerprint'));
+    return recordState(ownerOf(row), fingerprint, unlessNull(row['response'], 'response', readText));
   }
 
   async #sweep({ sweep }: RecordStatements): Promise<boolean> {
@@ -171,7 +191,7 @@ export class SqlRecords implements RecordStore {
   }
 
   /** All changes have one priority, or renewals could starve the completions that would end them. */
-  async #change(change: 'complete' | 'release' | 'extend', key: string, values: object): Promise<boolean> {
+  async #change(change: 'complete' | 'release' | 'extend' | 'forget', key: string, values: object): Promise<boolean> {
     const statement = this.#lifecycle.get()[change];
     return (await this.#runner.run({ priority: 'renewal' }, statement, { ...values, id: keyHash(key) })).changes > 0;
   }

@@ -136,6 +136,33 @@ export function recordConformance(
       assert.ok(found.state === 'completed' && found.response === response);
     });
 
+    test('inspect(), if the store has it, returns an unexpired record and changes nothing', async (a, b, key) => {
+      if (!b.inspect) return;
+      assert.equal(await b.inspect(key), undefined);
+      assert.deepEqual(await a.acquire(key, 'one', 'f', HOUR), { state: 'acquired' });
+      assert.deepEqual(await b.inspect(key), { state: 'in-flight', fingerprint: 'f' });
+      assert.equal(await a.complete(key, 'one', 'é 🔑', HOUR), true);
+      assert.deepEqual(await b.inspect(key), { state: 'completed', fingerprint: 'f', response: 'é 🔑' });
+      assert.equal((await b.acquire(key, 'two', 'f', HOUR)).state, 'completed');
+      for (const name of await expiredRecords(a, key)) assert.equal(await b.inspect(name), undefined, name);
+    });
+
+    test('forget(), if the store has it, deletes a completed record and never a lease', async (a, b, key) => {
+      if (!b.forget) return;
+      const other = `${key} other`;
+      assert.equal(await b.forget(key), false);
+      for (const name of [key, other]) await a.acquire(name, 'one', 'f', HOUR);
+      assert.equal(await b.forget(key), false);
+      for (const name of [key, other]) assert.equal(await a.complete(name, 'one', 1, HOUR), true);
+      assert.equal(await b.forget(key), true);
+      assert.equal(await b.forget(key), false);
+      assert.deepEqual(await a.acquire(key, 'two', 'g', HOUR), { state: 'acquired' });
+      assert.equal(await b.forget(key), false);
+      assert.deepEqual(await b.acquire(key, 'three', 'f', HOUR), { state: 'in-flight', fingerprint: 'g' });
+      assert.equal((await b.acquire(other, 'two', 'f', HOUR)).state, 'completed');
+      for (const name of await expiredRecords(a, key)) assert.equal(await b.forget(name), false, name);
+    });
+
     if (options.watches ?? true) {
       test('a watcher is notified of completion or release', async (a, b, key) => {
         for (const end of ['complete', 'release'] as const) {
@@ -180,6 +207,16 @@ export function recordConformance(
       for (const each of keys) assert.equal(await a.complete(each, 'one', each, MONTH), true);
     });
   });
+}
+
+/** Lets a lease and a completed record of the owner `'one'` expire, and returns their keys. */
+async function expiredRecords(store: RecordStore, key: string): Promise<[lease: string, completed: string]> {
+  const [lease, completed] = [`${key} expired lease`, `${key} expired result`];
+  for (const name of [lease, completed]) await store.acquire(name, 'one', 'f', HOUR);
+  await store.extend(lease, 'one', 50);
+  await store.complete(completed, 'one', 1, 50);
+  await sleep(100);
+  return [lease, completed];
 }
 
 /** Watches a key, and waits until the watch is live or the store has warned that it is not. */

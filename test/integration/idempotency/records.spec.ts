@@ -50,8 +50,8 @@ if (hasServer('sqlite')) {
 }
 
 function shared() {
-  const { acquire, complete, release, extend, watch } = memory;
-  const methods = Object.entries({ acquire, complete, release, extend, watch });
+  const { acquire, complete, release, extend, inspect, forget, watch } = memory;
+  const methods = Object.entries({ acquire, complete, release, extend, inspect, forget, watch });
   return {
     ...Object.fromEntries(methods.map(([name, method]) => [name, (method as () => unknown).bind(memory)])),
     close: () => Promise.resolve(),

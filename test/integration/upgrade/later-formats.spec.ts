@@ -186,6 +186,7 @@ if (hasServer('redis')) {
       const records = await opened(redisRecords({ url: server().url.replace('//', '//app:password@'), ...TIMEOUTS }));
       expect(await records.acquire('new', 'owner', 'f', NEVER)).toEqual({ state: 'acquired' });
       expect(await records.acquire('later', 'owner', 'f', NEVER)).toEqual({ state: 'completed', fingerprint: 'f' });
+      expect([await records.forget!('later'), await redis.exists('idempotency:record:later')]).toEqual([false, 1]);
     });
   });
 }

@@ -9,7 +9,7 @@ import {
 import { parseJson } from '../../../utils/parse-json.js';
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
-import { readRecordOptions } from '../../common/records.js';
+import { readRecordOptions, type LiveRecord } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { Throttle } from '../../common/throttle.js';
 import { batchOf } from '../client/redis-batches.js';
@@ -34,33 +34,41 @@ export type RedisRecordsOptions = Pick<
 >;
 
 /**
- * Acquires a record. A record is a hash that has `owner` while its call is in flight and `response` afterwards.
- * `awaited` is set if another caller is waiting for the result. A hash without `owner` and `response` was written by a
- * later release, and counts as completed.
+ * Reads a record, and returns it if it is completed. A record is a hash that has `owner` while its call is in flight
+ * and `response` afterwards. `awaited` is set if another caller is waiting for the result. A hash without `owner` and
+ * `response` was written by a later release, and counts as completed.
+ */
+const returnIfCompleted = `
+local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
+local fingerprint = found[2] or ARGV[2]
+-- pcall, because the user's ACL may deny EXISTS.
+if found[3] or (not found[1] and (found[2] or redis.pcall('EXISTS', KEYS[1]) == 1)) then
+  return {2, fingerprint, found[3] or ''}
+end`;
+
+function recordOf(reply: unknown): LiveRecord | undefined {
+  const [state, fingerprint, response] = listOf(reply, 3);
+  switch (integerOf(state)) {
+    case 0:
+      return undefined;
+    case 1:
+      return { state: 'in-flight', fingerprint: textOf(fingerprint) };
+    default:
+      return { state: 'completed', fingerprint: textOf(fingerprint), response: parseJson(textOf(response)) };
+  }
+}
+
+/**
+ * Acquires a record.
  *
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
  */
 const acquireScript = script(
   'acquire record',
-  (reply): RecordState => {
-    const [state, fingerprint, response] = listOf(reply, 3);
-    switch (integerOf(state)) {
-      case 0:
-        return { state: 'acquired' };
-      case 1:
-        return { state: 'in-flight', fingerprint: textOf(fingerprint) };
-      default:
-        return { state: 'completed', fingerprint: textOf(fingerprint), response: parseJson(textOf(response)) };
-    }
-  },
+  (reply): RecordState => recordOf(reply) ?? { state: 'acquired' },
+  returnIfCompleted,
   `
-local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
-local fingerprint = found[2] or ARGV[2]
--- pcall, because the user's ACL may deny EXISTS.
-if found[3] or (not found[1] and (found[2] or redis.pcall('EXISTS', KEYS[1]) == 1)) then
-  return {2, fingerprint, found[3] or ''}
-end
 if found[1] and found[1] ~= ARGV[1] then
   if not found[4] then
     redis.call('HSET', KEYS[1], 'awaited', 1)
@@ -70,6 +78,37 @@ end
 redis.call('HSET', KEYS[1], 'owner', ARGV[1], 'fingerprint', ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
 return {0, '', ''}
+`,
+);
+
+/**
+ * Reads a record.
+ *
+ * KEYS: 1 record · ARGV: 1 unused · 2 the fingerprint of a record that has none
+ * Returns: as the acquisition does, with {0, '', ''} if there is no record.
+ */
+const inspectScript = script(
+  'inspect record',
+  recordOf,
+  returnIfCompleted,
+  `return {found[1] and 1 or 0, fingerprint, ''}`,
+);
+
+/**
+ * Deletes a completed record.
+ *
+ * KEYS: 1 record
+ * Returns: 1 if there was one, otherwise 0.
+ */
+const forgetScript = script(
+  'forget record',
+  flagOf,
+  `
+local found = redis.call('HMGET', KEYS[1], 'owner', 'response')
+if found[1] or not found[2] then
+  return 0
+end
+return redis.call('DEL', KEYS[1])
 `,
 );
 
@@ -189,6 +228,14 @@ class RedisRecords implements RecordStore {
 
   extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
     return this.#run(extendScript, key, [owner, wholeMs(lockTtl)]);
+  }
+
+  inspect(key: string): Promise<LiveRecord | undefined> {
+    return this.#run(inspectScript, key, ['', '']);
+  }
+
+  forget(key: string): Promise<boolean> {
+    return this.#run(forgetScript, key, []);
   }
 
   watch(key: string, notify: () => void): RecordWatch {

@@ -40,10 +40,12 @@ function recordStatements(table: string): RecordStatements {
     (column) => `${column} = IF(expires_at <= ${NOW}, VALUES(${column}), ${column})`,
   );
   const key = `lock_key = IF(expires_at <= ${NOW}, VALUES(lock_key), IF(LAST_INSERT_ID(1), lock_key, lock_key))`;
+  const unexpired = `${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`;
+  const read = sql(`
+    SELECT owner, ${bytes('fingerprint')} AS fingerprint, ${bytes('response')} AS response
+    FROM ${table} WHERE ${unexpired}`);
   return {
-    read: sql(`
-      SELECT owner, ${bytes('fingerprint')} AS fingerprint, ${bytes('response')} AS response
-      FROM ${table} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`),
+    read,
     take: sql(`
       INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
       VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key')}, @owner, @fingerprint, NULL, ${LATER})
@@ -54,6 +56,8 @@ function recordStatements(table: string): RecordStatements {
     ),
     release: sql(`DELETE FROM ${table} WHERE ${live}`),
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
+    inspect: read,
+    forget: sql(`DELETE FROM ${table} WHERE ${unexpired} AND owner IS NULL AND response IS NOT NULL`),
     sweep: sql(deleteUnlocked(table, 'id', `${ON_PRIMARY} AND expires_at <= ${NOW} ORDER BY expires_at`, '@limit')),
   };
 }

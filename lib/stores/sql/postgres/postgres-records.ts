@@ -64,6 +64,9 @@ function recordStatements(table: string, channel: string): RecordStatements {
       UPDATE ${table} SET owner = NULL, response = @response, expires_at = ${LATER} WHERE ${live} RETURNING ${announced}`),
     release: sql(`DELETE FROM ${table} WHERE ${live} RETURNING ${announced}`),
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
+    inspect: sql(`SELECT owner, fingerprint, response FROM ${table} WHERE id = @id AND expires_at > ${NOW}`),
+    forget: sql(`
+      DELETE FROM ${table} WHERE id = @id AND expires_at > ${NOW} AND owner IS NULL AND response IS NOT NULL`),
     // An index cannot be searched for the volatile clock_timestamp(). Without ORDER BY, the planner may expect a
     // sequential scan to reach the limit early.
     sweep: sql(deleteUnlocked(table, 'id', 'expires_at <= now() ORDER BY expires_at', '@limit')),

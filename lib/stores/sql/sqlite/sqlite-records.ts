@@ -1,6 +1,6 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
 import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
-import { readRecordOptions, recordState } from '../../common/records.js';
+import { readRecordOptions, recordState, type LiveRecord } from '../../common/records.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -44,6 +44,8 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
       change('complete', { key, owner, response: JSON.stringify(response), ttl }),
     release: (key, owner) => change('release', { key, owner }),
     extend: (key, owner, ttl) => change('extend', { key, owner, ttl }),
+    inspect: (key) => connection.run((table) => table.inspect(key)),
+    forget: (key) => change('forget', { key }),
     close: () => connection.close(),
   };
   return records;
@@ -66,9 +68,9 @@ class RecordTable {
   acquire(key: string, owner: string, fingerprint: string, ttl: number): RecordState {
     // Most duplicate requests find a record, and need no write transaction.
     return (
-      this.#stateOfOthers(key, owner) ??
+      this.inspect(key, owner) ??
       this.transaction((): RecordState => {
-        const state = this.#stateOfOthers(key, owner);
+        const state = this.inspect(key, owner);
         if (state) return state;
         this.change('sweep', {});
         this.change('take', { key, owner, fingerprint, ttl });
@@ -83,7 +85,7 @@ class RecordTable {
   }
 
   /** Returns the state of the live record, unless there is none or it is the lease of `owner`. */
-  #stateOfOthers(key: string, owner: string): RecordState | undefined {
+  inspect(key: string, owner?: string): LiveRecord | undefined {
     const row = this.#statements.read.get({ key, now: this.#now() }) as Row | undefined;
     if (row === undefined || row.owner === owner) return undefined;
     return recordState(row.owner, row.fingerprint, row.response);
@@ -98,6 +100,7 @@ function recordStatements(table: string) {
     complete: `UPDATE "${table}" SET owner = NULL, response = @response, expires_at = @now + @ttl WHERE ${live}`,
     release: `DELETE FROM "${table}" WHERE ${live}`,
     extend: `UPDATE "${table}" SET expires_at = @now + @ttl WHERE ${live}`,
+    forget: `DELETE FROM "${table}" WHERE key = @key AND expires_at > @now AND owner IS NULL AND response IS NOT NULL`,
     sweep: `DELETE FROM "${table}" WHERE key IN (SELECT key FROM "${table}" WHERE expires_at <= @now LIMIT 10)`,
   };
 }
