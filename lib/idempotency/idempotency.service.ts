@@ -1,12 +1,24 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
 import { checkKey } from '../core/keys/index.js';
-import { optionsAndBody } from '../core/options/index.js';
+import { optionsAndBody, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { refuseManualStream } from '../nest/decorators/promised-stream.js';
 import { fingerprintOf } from '../core/fingerprint.js';
-import { readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
+import { DEFAULT_STORE, readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
 import { IdempotencyRuntime } from './idempotency-runtime.js';
 import { checkResult, execute, type Execution } from './outcome.js';
+import { RecordLookup, type IdempotencyRecord, type IdempotencyRecordOptions } from './record-lookup.js';
+
+const RECORD_RULES = {
+  operation: rules.optional(rules.text("an operation, such as 'refund:*' or 'POST /orders'", /./s)),
+  scope: rules.optional(
+    rules.check<string | number>(
+      "the ID of a client, or 'global'",
+      (value) => (typeof value === 'string' && value !== '') || Number.isFinite(value),
+    ),
+  ),
+  store: rules.withDefault(DEFAULT_STORE, rules.storeName),
+} satisfies RulesFor<IdempotencyRecordOptions>;
 
 /** Runs a callback once per key, and replays its result to repeated calls. */
 @Injectable()
@@ -47,6 +59,32 @@ export class IdempotencyService {
   }
 
   /**
+   * Returns the record of `run()` or of an `@Idempotent()` method, or `undefined` if the key has none.
+   *
+   * @param key the key of the call, such as `refund:7`. For a `header()` key, either the value of the header, with
+   *   `operation` and `scope`, or the JSON array that logs and events show
+   * @throws LockOptionsError if several operations have a record for the key, or the store cannot read records
+   * @throws LockUnavailableError if the record store is unavailable
+   */
+  async inspect(key: string, options: IdempotencyRecordOptions = {}): Promise<IdempotencyRecord | undefined> {
+    const { found } = await this.find(key, options, 'inspect()');
+    return found?.record;
+  }
+
+  /**
+   * Deletes the completed record that {@link inspect} would return, so that the next call with its key runs again.
+   *
+   * @returns whether there was a record
+   * @throws IdempotencyConflictError if the call is still running. Its record is kept
+   * @throws LockOptionsError if several operations have a record for the key, or the store cannot delete records
+   * @throws LockUnavailableError if the record store is unavailable; the record may have been deleted
+   */
+  async forget(key: string, options: IdempotencyRecordOptions = {}): Promise<boolean> {
+    const { lookup, found } = await this.find(key, options, 'forget()');
+    return found !== undefined && lookup.forget(found);
+  }
+
+  /**
    * Subscribes to an event of `run()` and of all `@Idempotent()` methods in this application. An error thrown by the
    * listener is logged, and does not affect the call.
    *
@@ -56,5 +94,15 @@ export class IdempotencyService {
    */
   on<E extends IdempotencyEventName>(event: E, listener: IdempotencyEventListener<E>): () => void {
     return this.runtime.events.on(event, listener);
+  }
+
+  private async find(key: string, options: IdempotencyRecordOptions, callSite: string) {
+    const { store, ...selection } = readOptions(
+      { callSite, example: "{ operation: 'refund:*' }" },
+      RECORD_RULES,
+      options,
+    );
+    const lookup = new RecordLookup(this.runtime, this.runtime.backendOf(store, callSite), callSite);
+    return { lookup, found: await lookup.find(key, selection) };
   }
 }

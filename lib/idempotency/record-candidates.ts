@@ -1,0 +1,89 @@
+// Derives the keys under which a record may be stored from the key that a user knows, because stores cannot search.
+import { canonicalKey, checkKey, checkText, mapIds } from '../core/keys/index.js';
+import { optionError } from '../core/options/index.js';
+import { parseJson } from '../utils/parse-json.js';
+import { show } from '../utils/show.js';
+import { HEADER_OPERATION, headerKeyOf } from './record-key.js';
+
+/** What a user calls the operation of `run()`, which has no name. */
+const RUN_OPERATION = 'run()';
+/** How many of the last segments of a key may be values. Each doubles the number of names to try. */
+const MAX_VALUES = 8;
+
+/** One operation that may have a record for a key. */
+export interface Candidate {
+  /** The operation as a user names it. */
+  readonly operation: string;
+  /** The operation in the key of the record. */
+  readonly name: string | undefined;
+  /** The spellings of the key, each of which can have a copy of the record. The first is the canonical one. */
+  readonly keys: readonly string[];
+}
+
+export interface Selection {
+  readonly operation?: string | undefined;
+  readonly scope?: string | number | undefined;
+}
+
+/**
+ * @param known the names of the application's operations
+ * @throws LockKeyError if the key is invalid
+ * @throws LockOptionsError if the selection cannot match any record
+ */
+export function candidatesFor(
+  key: string,
+  { operation, scope }: Selection,
+  known: readonly string[],
+  callSite: string,
+): Candidate[] {
+  checkText(key, callSite);
+  if (scope !== undefined) {
+    if (operation !== undefined) return [headerCandidate(operation, scope === 'global' ? null : String(scope), key)];
+    throw optionError(
+      callSite,
+      "scope belongs to a header() key. Pass its route as operation too, such as 'POST /orders'",
+    );
+  }
+  if (operation?.includes('<this.'))
+    throw optionError(callSite, `operation is ${show(operation)}. Replace each <this.…> with its value`);
+  const pasted = parseJson(key);
+  const routes = isHeaderKey(pasted) ? [headerCandidate(...pasted)] : [];
+  // A placeholder is plain text in the value of a header. In any other key, it could name the record of another.
+  if (routes.length === 0) checkKey(key, callSite);
+  const keys = spellingsOf(key);
+  const names = operation === undefined ? new Set([RUN_OPERATION, ...known, ...templateNamesOf(key)]) : [operation];
+  const named = [...names].map((each) => ({ operation: each, name: each === RUN_OPERATION ? undefined : each, keys }));
+  return [...routes.filter((route) => operation === undefined || route.operation === operation), ...named];
+}
+
+function isHeaderKey(parts: unknown): parts is Parameters<typeof headerKeyOf> {
+  if (!Array.isArray(parts) || parts.length !== 3) return false;
+  const [route, scope, value] = parts as unknown[];
+  return typeof route === 'string' && (scope === null || typeof scope === 'string') && typeof value === 'string';
+}
+
+function headerCandidate(route: string, scope: string | null, given: string): Candidate {
+  // A header that is sent twice arrives as a list.
+  const single = /^(.+), \1$/.exec(given)?.[1] ?? given;
+  const unquoted = parseJson(single);
+  const values = spellingsOf(typeof unquoted === 'string' ? unquoted : single)
+    .flatMap((value) => [value, JSON.stringify(value)])
+    .flatMap((value) => [value, `${value}, ${value}`]);
+  const keys = (scope === null ? [null] : spellingsOf(scope)).flatMap((owner) =>
+    [...new Set([...values, given])].map((value) => headerKeyOf(route, owner, value)),
+  );
+  return { operation: route, name: HEADER_OPERATION, keys };
+}
+
+function spellingsOf(key: string): string[] {
+  return [...new Set([canonicalKey(key), key, mapIds(key, (id) => id.toUpperCase())])];
+}
+
+/** Returns the names of the templates that can yield a key, if each of their placeholders is a whole segment. */
+function templateNamesOf(key: string): string[] {
+  const segments = key.split(':');
+  const variable = segments.splice(-MAX_VALUES);
+  return variable
+    .reduce((names, segment) => names.flatMap((name) => [segment, '*'].map((next) => [...name, next])), [segments])
+    .map((name) => name.join(':'));
+}
