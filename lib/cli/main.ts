@@ -10,7 +10,8 @@ import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
 import { printable } from '../utils/printable.js';
-import { storeFromUrl } from './store-from-url.js';
+import { recordCommand } from './record-commands.js';
+import { recordsFromUrl, storeFromUrl } from './store-from-url.js';
 import { aligned, explainOpenError, json, print, prompt, storeLine } from './terminal.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
@@ -20,6 +21,8 @@ Commands:
   jobs            list the jobs whose last tick is still claimed, with the instance that claimed it
   inspect KEY     show the holder of a key
   release KEY     force-release a key, after confirmation
+  record KEY      show the idempotency record of a key
+  forget KEY      delete a completed idempotency record, after confirmation, so that its call can run again
   schema DIALECT  print the SQL that creates the tables, for a migration: postgres, mysql or sqlite. Needs no server
 
 Options:
@@ -28,10 +31,15 @@ Options:
                   Default: the environment variable LOCK_URL
   --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
   --limit N       list: the maximum number of keys. Default 100
-  --json          list, jobs, inspect: print JSON, for scripts
-  --yes           release: skip the confirmation
+  --json          list, jobs, inspect, record: print JSON, for scripts
+  --yes           release, forget: skip the confirmation
   --version       show the version of the package
   --help          show this help
+
+Options of record and forget:
+  --operation OP  the operation: its name, a template such as 'refund:*', a route such as 'POST /orders', or 'run()'
+                  Default: run(), and the templates that fit KEY
+  --scope SCOPE   for the value of a header as KEY: its scope, such as a user's ID, or global
 
 Options of schema:
   --feature NAME  locks, records, transaction (lockInTransaction) or once (onceInTransaction). Default locks
@@ -49,6 +57,8 @@ const OPTIONS = {
   limit: { type: 'string', default: '100' },
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
+  operation: { type: 'string' },
+  scope: { type: 'string' },
   feature: { type: 'string' },
   table: { type: 'string' },
   schema: { type: 'string' },
@@ -62,6 +72,8 @@ const OPTIONS_BY_COMMAND = {
   jobs: ['url', 'options', 'json'],
   inspect: ['url', 'options', 'json'],
   release: ['url', 'options', 'yes'],
+  record: ['url', 'options', 'operation', 'scope', 'json'],
+  forget: ['url', 'options', 'operation', 'scope', 'yes'],
   schema: ['feature', 'table', 'schema', 'grant'],
 };
 
@@ -78,7 +90,7 @@ async function main(args: string[]): Promise<number> {
   if (command === undefined) throw new UsageError('Specify a command.');
   if (!isCommand(command)) throw new UsageError(`There is no command "${command}".`);
   if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but "${key}" follows it.`);
-  if ((command === 'inspect' || command === 'release') && key === '')
+  if (['inspect', 'release', 'record', 'forget'].includes(command) && key === '')
     throw new UsageError(`Specify the key: ${command} KEY.`);
   checkLength(key, 'the argument', command);
   if (extra !== undefined) {
@@ -99,6 +111,8 @@ async function main(args: string[]): Promise<number> {
     throw new UsageError(`--limit is ${values.limit}, but must be a positive integer.`);
   const url = values.url ?? process.env['LOCK_URL'];
   if (url === undefined) throw new UsageError('Pass --url, or set LOCK_URL.');
+  if (command === 'record' || command === 'forget')
+    return recordCommand(command, await recordsFromUrl(url, optionsIn(values.options)), key, values);
   const store = await storeFromUrl(url, optionsIn(values.options));
   const locks = await createLockService({ store, logger: false, startupTimeout: 0 }).catch(explainOpenError);
   try {
@@ -204,7 +218,7 @@ async function jobs(locks: LockService, asJson: boolean): Promise<number> {
 
 function nothingFound({ runtime }: LockService, result: string): string {
   const { store } = runtime.backend(undefined, 'the command');
-  return `${result}\n${storeLine(store)}\nThis tool reads only locks, not idempotency records.`;
+  return `${result}\n${storeLine(store)}\nThis command reads only locks. For an idempotency record, use: record KEY.`;
 }
 
 /** Suggests the escaped form of a key, because decorators and `lockKey` percent-encode the values in it. */

@@ -1,21 +1,18 @@
 import { existsSync } from 'node:fs';
-import type { LockStore } from '../core/contract/index.js';
+import type { LockStore, RecordStore } from '../core/contract/index.js';
 import { LockOptionsError } from '../core/errors/index.js';
 
-type Create = (url: string, options: object) => Promise<LockStore>;
+type Factories<Store> = Readonly<Record<string, (url: string, options: object) => Promise<Store>>>;
 
 /** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
-const STORES: Readonly<Record<string, Create>> = {
+const STORES: Factories<LockStore> = {
   redis: async (url, options) => (await import('../stores/redis/store/index.js')).redisStore({ url, ...options }),
   postgres: async (connection, options) =>
     (await import('../stores/sql/postgres/index.js')).postgresStore({ connection, createTable: false, ...options }),
   mysql: async (connection, options) =>
     (await import('../stores/sql/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
   sqlite: async (url, options) => {
-    // As in a file URL, a slash precedes a drive letter: sqlite:///C:/data/locks.sqlite.
-    const filename = url.replace(/^sqlite:(\/\/)?(\/(?=[a-z]:[/\\]))?/i, '');
-    // SQLite would create a missing file, which would hide a typo.
-    if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
+    const filename = existingFile(url);
     return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
   },
   mongodb: async (url, options) =>
@@ -30,6 +27,28 @@ const STORES: Readonly<Record<string, Create>> = {
   },
 };
 
+const RECORD_STORES: Factories<RecordStore> = {
+  redis: async (url, options) => (await import('../stores/redis/store/index.js')).redisRecords({ url, ...options }),
+  postgres: async (connection, options) =>
+    (await import('../stores/sql/postgres/index.js')).postgresRecords({ connection, createTable: false, ...options }),
+  mysql: async (connection, options) =>
+    (await import('../stores/sql/mysql/index.js')).mysqlRecords({ connection, createTable: false, ...options }),
+  sqlite: async (url, options) => {
+    const filename = existingFile(url);
+    return (await import('../stores/sql/sqlite/index.js')).sqliteRecords({ filename, createTable: false, ...options });
+  },
+  mongodb: async (url, options) =>
+    (await import('../stores/mongodb/mongodb-records.js')).existingMongodbRecords({ url, ...options }),
+};
+
+function existingFile(url: string): string {
+  // As in a file URL, a slash precedes a drive letter: sqlite:///C:/data/locks.sqlite.
+  const filename = url.replace(/^sqlite:(\/\/)?(\/(?=[a-z]:[/\\]))?/i, '');
+  // SQLite would create a missing file, which would hide a typo.
+  if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
+  return filename;
+}
+
 const ALIASES: Readonly<Record<string, string>> = {
   rediss: 'redis',
   unix: 'redis',
@@ -43,13 +62,18 @@ const ALIASES: Readonly<Record<string, string>> = {
 /** The store options that `--url` sets. */
 const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionString'];
 
+export const storeFromUrl = (url: string, options: object): Promise<LockStore> => fromUrl(STORES, url, options);
+
+export const recordsFromUrl = (url: string, options: object): Promise<RecordStore> =>
+  fromUrl(RECORD_STORES, url, options);
+
 /** @throws LockOptionsError when there is no store for the URL's protocol, or `options` would replace the URL */
-export async function storeFromUrl(url: string, options: object): Promise<LockStore> {
+async function fromUrl<Store>(factories: Factories<Store>, url: string, options: object): Promise<Store> {
   const protocol = /^([a-z+]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
-  const create = STORES[ALIASES[protocol] ?? protocol];
+  const create = factories[ALIASES[protocol] ?? protocol];
   // The message omits the URL, which may contain a password.
   if (create === undefined) {
-    throw new LockOptionsError(`--url must begin with one of: ${Object.keys(STORES).join(':, ')}:`);
+    throw new LockOptionsError(`--url must begin with one of: ${Object.keys(factories).join(':, ')}:`);
   }
   const address = ADDRESS_OPTIONS.find((name) => name in options);
   if (address !== undefined)

@@ -17,9 +17,13 @@ export function aligned(rows: readonly (readonly string[])[]): string {
   return padded.map((line) => line.trimEnd()).join('\n');
 }
 
-/** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
+/** Serializes tokens as strings, because JSON numbers cannot represent them exactly, and maps and sets as arrays. */
 export function json(value: object): string {
-  return JSON.stringify(value, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each), 2);
+  const convert = (_: string, each: unknown): unknown => {
+    if (each instanceof Map || each instanceof Set) return [...each];
+    return typeof each === 'bigint' ? String(each) : each;
+  };
+  return JSON.stringify(value, convert, 2);
 }
 
 /** Reads a line from stdin. Returns `undefined` if stdin closes first. */

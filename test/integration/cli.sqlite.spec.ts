@@ -6,7 +6,8 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/backend/owner-token.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
-import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
+import { RecordCodec } from '../../lib/idempotency/record-codec.js';
+import { sqliteRecords, sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../support/compiled.js';
 import { SqliteBackend } from '../support/stores/sqlite-backend.js';
 
@@ -33,7 +34,7 @@ async function run(args: readonly string[], input: string | (() => Promise<strin
 /** What a command prints after it has found nothing. */
 const storeLines = (table: string): string =>
   `The store is: sqlite, ${backend.filename}, table "${table}". Compare that with the application's start-up log.\n` +
-  'This tool reads only locks, not idempotency records.\n';
+  'This command reads only locks. For an idempotency record, use: record KEY.\n';
 
 async function take(key: string, label: string, limit = 1) {
   const controller = new AbortController();
@@ -194,5 +195,92 @@ describe('the command line', () => {
     const { status, err } = await run(args);
     expect(err).toContain(message);
     expect(status).toBe(2);
+  });
+});
+
+describe('the commands for records', () => {
+  const records = sqliteRecords({ filename: backend.filename });
+  const REFUND = '<operation>:["refund:*","refund:7"]';
+  beforeAll(() => records.open());
+  afterAll(() => records.close());
+
+  async function write(key: string, outcome: object, codec = new RecordCodec(undefined)): Promise<void> {
+    await records.forget!(key);
+    await records.acquire(key, 'owner', 'digest', 600_000);
+    await records.complete(key, 'owner', codec.encode(outcome as never, key), 600_000);
+  }
+
+  it('show a record, and forget it after its key was typed', async () => {
+    await write(REFUND, { kind: 'result', data: { id: 7n, tags: new Set(['a']) }, origin: 'digest' });
+    const shown = `Key:        refund:7
+Operation:  refund:*
+State:      completed
+Result:     { id: 7n, tags: Set(1) { 'a' } }
+`;
+    expect(await run(['record', 'refund:7', '--url', url])).toEqual({ status: 0, err: '', out: shown });
+    expect(JSON.parse((await run(['record', 'refund:7', '--json', '--url', url])).out)).toEqual({
+      key: 'refund:7',
+      operation: 'refund:*',
+      state: 'completed',
+      outcome: { kind: 'result', result: { id: '7', tags: ['a'] } },
+    });
+
+    const forget = (input: string) => run(['forget', 'refund:7', '--url', url], input);
+    expect(await forget('yes\n')).toMatchObject({ status: 1, out: expect.stringContaining(shown) });
+    expect(await forget('refund:7\n')).toMatchObject({ status: 0, out: expect.stringContaining('was forgotten') });
+    expect(await records.inspect!(REFUND)).toBeUndefined();
+    expect(await forget('')).toMatchObject({ status: 1, out: expect.stringContaining('table "idempotency_record"') });
+    expect(await run(['record', 'refund:7', '--json', '--url', url])).toMatchObject({ status: 1, out: 'null\n' });
+  });
+
+  it('keep a record that has changed during the confirmation', async () => {
+    await write('changing', { kind: 'result', data: 1 });
+    const confirm = () => write('changing', { kind: 'result', data: 2 }).then(() => 'changing\n');
+    expect(await run(['forget', 'changing', '--url', url], confirm)).toMatchObject({
+      status: 1,
+      out: expect.stringContaining('has changed. Nothing was forgotten.'),
+    });
+    expect(await records.inspect!('changing')).toBeDefined();
+  });
+
+  it('keep the record of a running call', async () => {
+    await records.acquire('running', 'owner', '', 600_000);
+    expect(await run(['forget', 'running', '--url', url])).toMatchObject({
+      status: 1,
+      out: 'The call for "running" is still running, so its record was kept.\n',
+    });
+  });
+
+  it('need --operation if several have a record', async () => {
+    for (const key of [REFUND, 'refund:7']) await write(key, { kind: 'result', data: 1 });
+    const args = ['forget', 'refund:7', '--yes', '--url', url];
+    expect(await run(args)).toMatchObject({ status: 2, err: expect.stringContaining("'run()', 'refund:*'") });
+    expect((await run([...args, '--operation', 'run()'])).out).toBe(
+      'The record of "refund:7" (run()) was forgotten.\n',
+    );
+    expect(await records.inspect!(REFUND)).toBeDefined();
+  });
+
+  it('find the value of a header, and escape its response', async () => {
+    const key = String.raw`<operation>:["","[\"POST /orders\",\"user-1\",\"abc\"]"]`;
+    await write(key, { kind: 'response', status: 201, headers: {}, body: 'a\nState: running' });
+    const { out } = await run(['record', 'abc', '--operation', 'POST /orders', '--scope', 'user-1', '--url', url]);
+    expect(out).toContain('Status:     201\nBody:       a\\u000aState: running\n');
+  });
+
+  it('say that they cannot decrypt a record', async () => {
+    const codec = new RecordCodec({ keys: { k1: Buffer.alloc(32) }, current: 'k1' });
+    await write('secret', { kind: 'result', data: 1 }, codec);
+    expect(await run(['record', 'secret', '--url', url])).toMatchObject({
+      status: 0,
+      out: expect.stringContaining('there is no encryption key "k1". This tool cannot decrypt'),
+    });
+  });
+
+  it('refuse a store that has no records', async () => {
+    expect(await run(['record', 'a', '--url', 'etcd://127.0.0.1:1'])).toMatchObject({
+      status: 2,
+      err: '--url must begin with one of: redis:, postgres:, mysql:, sqlite:, mongodb:\n',
+    });
   });
 });

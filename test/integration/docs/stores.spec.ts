@@ -1,11 +1,10 @@
 // What the troubleshooting page promises of every store: the start-up log and the command-line tool name its namespace,
-// and the statements of the reference delete one of its records.
+// and the tool forgets one of its records.
+import { readFileSync } from 'node:fs';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import Database from 'better-sqlite3';
-import { MongoClient } from 'mongodb';
-import mysql from 'mysql2/promise';
+import { Redis } from 'ioredis';
 import { IdempotencyModule, Idempotent, type RecordStore } from '../../../lib/idempotency/index.js';
 import { LockModule, type LockStore } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
@@ -25,9 +24,8 @@ import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { useCleanUps, useServer } from '../../support/clean-ups.js';
 import { cliOutput } from '../../support/cli.js';
-import { examples, statements } from '../../support/documentation.js';
+import { examples } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
-import { runRedisCli } from '../../support/stores/redis/redis-cli.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
@@ -76,29 +74,32 @@ async function expectNamed(store: LockStore, url: string, options: object, descr
   expect(await cliOutput('list', '--url', url, '--options', JSON.stringify(options))).toContain(`: ${description}. `);
 }
 
-const documented = (language: string, info = ''): string =>
-  examples(language).find(
-    (each) => each.file === 'docs/reference/idempotency.md' && each.info === info && each.code.includes('refund:7'),
-  )!.code;
-const linesOf = (code: string): string[] => code.split('\n').filter((line) => line !== '' && !line.startsWith('//'));
-
-/** @param run executes a statement, and returns the values by which it identifies the records that it has found */
-async function expectDeletion(
-  records: RecordStore,
-  [find, remove]: readonly string[],
-  run: (statement: string) => Promise<unknown[]>,
-): Promise<void> {
+/** Runs the commands of the guide. */
+async function expectForgotten(records: RecordStore, url: string, options = {}): Promise<void> {
   const refunds = (await start(records)).app.get(Refunds);
   const refundAll = async (): Promise<void> => {
     for (const orderId of [7, 8, 70]) await refunds.refund(orderId);
   };
+  const documented = (command: string): string[] => {
+    const lines = examples('sh')
+      .filter(({ file }) => file === 'docs/guides/observability.md')
+      .flatMap(({ code }) => code.split('\n'));
+    const args = lines.map((line) => line.split(' ').slice(2)).find(([name]) => name === command)!;
+    return [...args.slice(0, args.indexOf('--url')), '--url', url, '--options', JSON.stringify(options)];
+  };
   await refundAll();
-  const found = await run(find!);
-  expect(found).toHaveLength(2);
-  expect(found.filter((value) => remove!.includes(`'${String(value)}'`))).toHaveLength(1);
-  await run(remove!);
+  expect(await cliOutput(...documented('record'))).toMatch(
+    /^Key: +refund:7\nOperation: +refund:\*\nState: +completed\n/,
+  );
+  await cliOutput(...documented('forget'), '--yes');
   await refundAll();
   expect(refunds.runs).toEqual([7, 8, 70, 7]);
+}
+
+/** Expects that the tool reports a missing table or collection. */
+async function expectNotCreated(url: string, option: 'table' | 'collection'): Promise<void> {
+  const output = cliOutput('record', 'refund:7', '--url', url, '--options', JSON.stringify({ [option]: 'typo' }));
+  await expect(output).rejects.toMatchObject({ code: 2, stderr: expect.stringMatching(/typo.*change nothing/s) });
 }
 
 describeOn(
@@ -123,10 +124,14 @@ describeOn(
       await expectLogged(redlockStore({ clients: [client], prefix: 'shop' }), `redlock, ${described}; prefix "shop"`);
     });
 
-    it('deletes one record', () =>
-      expectDeletion(redisRecords({ url: server().url, ...TIMEOUTS }), linesOf(documented('sh')), async (command) =>
-        linesOf(await runRedisCli(server().port, command)),
-      ));
+    it('forgets one record, with the least ACL', async () => {
+      const acl = /ACL SETUSER records [^]*?\n\n/.exec(readFileSync('docs/guides/hosted-services.md', 'utf8'))![0];
+      const admin = new Redis(server().url);
+      cleanUps.push(() => admin.disconnect());
+      await admin.call('ACL', ...acl.trim().split(/\s+/).slice(1));
+      const url = server().url.replace('//', '//records:password@');
+      await expectForgotten(redisRecords({ url, ...TIMEOUTS }), url, TIMEOUTS);
+    });
   },
 );
 
@@ -155,12 +160,10 @@ describeOn(
       await expectLogged(postgresStore({ connection, ...TIMEOUTS }), described('"public"."distributed_lock"'));
     });
 
-    it('deletes one record', () =>
-      expectDeletion(
-        postgresRecords({ connection: server().url, ...TIMEOUTS }),
-        statements(documented('sql', 'postgres')),
-        async (text) => (await server().query(text)).map(({ id }) => id),
-      ));
+    it('forgets one record', () =>
+      expectForgotten(postgresRecords({ connection: server().url, ...TIMEOUTS }), server().url, TIMEOUTS));
+
+    it('creates no table for records', () => expectNotCreated(server().url, 'table'));
   },
 );
 
@@ -176,16 +179,10 @@ describeOn(
       await expectLogged(mysqlRecords({ connection, ...TIMEOUTS }), described('idempotency_record'));
     });
 
-    it('deletes one record', async () => {
-      const client = await mysql.createConnection(server().url);
-      cleanUps.push(() => client.end());
-      await client.query('SET sql_safe_updates = ON');
-      const records = mysqlRecords({ connection: server().url, ...TIMEOUTS });
-      await expectDeletion(records, statements(documented('sql', 'mysql')), async (text) => {
-        const [rows] = await client.query<mysql.RowDataPacket[]>(text);
-        return Array.from(rows, ({ id }) => id as unknown);
-      });
-    });
+    it('forgets one record', () =>
+      expectForgotten(mysqlRecords({ connection: server().url, ...TIMEOUTS }), server().url, TIMEOUTS));
+
+    it('creates no table for records', () => expectNotCreated(server().url, 'table'));
   },
 );
 
@@ -200,15 +197,10 @@ describeOn(
       await expectLogged(sqliteRecords({ filename }), described('idempotency_record'));
     });
 
-    it('deletes one record', async () => {
-      const { filename } = server();
-      const database = new Database(filename);
-      cleanUps.push(() => database.close());
-      await expectDeletion(sqliteRecords({ filename }), statements(documented('sql', 'sqlite')), async (text) => {
-        const statement = database.prepare(text);
-        return statement.reader ? statement.pluck().all() : [statement.run()];
-      });
-    });
+    it('forgets one record', () =>
+      expectForgotten(sqliteRecords({ filename: server().filename }), `sqlite:${server().filename}`));
+
+    it('creates no table for records', () => expectNotCreated(`sqlite:${server().filename}`, 'table'));
   },
 );
 
@@ -224,15 +216,9 @@ describeOn(
       await expectLogged(mongodbRecords({ url }), described('idempotency_record'));
     });
 
-    it('deletes one record', async () => {
-      const client = new MongoClient(server().url);
-      cleanUps.push(() => client.close());
-      // Both methods are the same in the shell and in the driver.
-      const db = { idempotency_record: client.db().collection('idempotency_record') };
-      await expectDeletion(mongodbRecords({ url: server().url }), linesOf(documented('js')), (code) =>
-        new Function('db', `return ${code}`)(db),
-      );
-    });
+    it('forgets one record', () => expectForgotten(mongodbRecords({ url: server().url }), server().url));
+
+    it('creates no collection for records', () => expectNotCreated(server().url, 'collection'));
   },
 );
 
