@@ -4,7 +4,10 @@ import { func, optionError } from './options/rules.js';
 /** The default of `maxSize`: the largest result that is stored, in bytes. */
 export const DEFAULT_MAX_SIZE = 1_000_000;
 
-/** Converts a result that is not plain data, such as an entity. Set both functions or neither. */
+/**
+ * Converts a result that is not plain data, such as an entity. Set both functions or neither. They may return
+ * `undefined` only if they are given `undefined` or `null`.
+ */
 export interface ResultCodec<T = unknown> {
   /* eslint-disable @typescript-eslint/no-invalid-void-type -- as methods, they accept narrower parameter types */
   /** Returns the plain data to store: primitives, object literals, arrays, dates, buffers, maps and sets. */
@@ -26,10 +29,11 @@ export function checkCodec({ serialize, deserialize }: ResultCodec, callSite: st
 /**
  * Returns the data to store for a result.
  *
- * @throws LockOptionsError if it is not plain data
+ * @throws LockOptionsError if it is not plain data, or if `serialize` returns nothing
  */
 export async function toData(result: unknown, { serialize }: ResultCodec, callSite: string): Promise<unknown> {
   const data = serialize ? await serialize(result) : result;
+  refuseMissingReturn('serialize', result, data, callSite);
   const problem = findNonData(data, serialize ? 'serialize(result)' : 'result');
   if (problem === undefined) return data;
   throw optionError(
@@ -38,6 +42,19 @@ export async function toData(result: unknown, { serialize }: ResultCodec, callSi
   );
 }
 
-export function fromData(data: unknown, { deserialize }: ResultCodec): unknown {
-  return deserialize ? deserialize(data) : data;
+/**
+ * Returns the result for stored data.
+ *
+ * @throws LockOptionsError if `deserialize` returns nothing. The record is intact, so a corrected function replays it
+ */
+export async function fromData(data: unknown, { deserialize }: ResultCodec): Promise<unknown> {
+  const result = deserialize ? await deserialize(data) : data;
+  refuseMissingReturn('deserialize', data, result, 'A repeated call');
+  return result;
+}
+
+/** A converter without its `return` would replace the result of every repeated call. */
+function refuseMissingReturn(name: keyof ResultCodec, input: unknown, output: unknown, callSite: string): void {
+  if (output !== undefined || input === undefined || input === null) return;
+  throw optionError(callSite, `${name} returned undefined. Return the converted value, or null if there is none`);
 }

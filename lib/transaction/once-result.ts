@@ -75,7 +75,7 @@ function plainOrUndefined(result: unknown, key: string): unknown {
   return undefined;
 }
 
-export function replay<T>(stored: string, call: OnceCall<T>): unknown {
+export function replay<T>(stored: string, call: OnceCall<T>): Promise<unknown> {
   const suffix = FINGERPRINT_SUFFIX.exec(stored);
   if (suffix !== null && suffix[1] !== call.fingerprint) throw new IdempotencyMismatchError(call.key);
   return fromData(decode(stored.slice(0, suffix?.index), call.key), call);

@@ -111,5 +111,28 @@ export function onceRepeats(connection: () => Connection): void {
         await expect(once(randomUUID(), mustNotRun, { fingerprint })).rejects.toThrow(message);
       });
     });
+
+    const forgetful = () => undefined;
+
+    it('fails if serialize has returned nothing', async () => {
+      const [key, codec] = [randomUUID(), { serialize: forgetful, deserialize: String }];
+      await expect(once(key, () => 'paid', codec)).rejects.toThrow('serialize returned undefined');
+      await expect(once(key, mustNotRun, codec)).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+    });
+
+    it.each([forgetful, async () => undefined])('fails until deserialize returns the result', async (deserialize) => {
+      const [key, codec] = [randomUUID(), { serialize: String, deserialize }];
+      await once(key, () => 'paid', codec);
+      await expect(once(key, mustNotRun, codec)).rejects.toThrow('deserialize returned undefined');
+      expect(await once(key, mustNotRun, { ...codec, deserialize: String })).toEqual({ first: false, result: 'paid' });
+    });
+
+    it.each([undefined, null])('receives undefined from a converter that was given %s', async (result) => {
+      for (const serialize of [forgetful, () => result]) {
+        const [key, codec] = [randomUUID(), { serialize, deserialize: forgetful }];
+        await once(key, () => result, codec);
+        expect(await once(key, mustNotRun, codec)).toEqual({ first: false, result: undefined });
+      }
+    });
   });
 }
