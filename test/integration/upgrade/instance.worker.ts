@@ -6,6 +6,7 @@ import Database from 'better-sqlite3';
 import mysql from 'mysql2/promise';
 import {
   DistributedLock,
+  lockKey,
   LockModule,
   LockService,
   type AcquireOptions,
@@ -20,7 +21,7 @@ import { postgresRecords, postgresSchema, postgresStore } from 'nestjs-distribut
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
 import { redlockStore } from 'nestjs-distributed-lock/redlock';
 import { sqliteRecords, sqliteSchema, sqliteStore } from 'nestjs-distributed-lock/sqlite';
-import { lockInTransaction, onceInTransaction } from 'nestjs-distributed-lock/transaction';
+import { lockInTransaction, onceInTransaction, type OnceOptions } from 'nestjs-distributed-lock/transaction';
 import { zookeeperStore } from 'nestjs-distributed-lock/zookeeper';
 import { randomUUID } from 'node:crypto';
 import { inspect } from 'node:util';
@@ -121,6 +122,15 @@ class Orders {
   async change(id: string): Promise<void> {
     await gates.get(id)?.pass();
   }
+
+  /** The changelog's step for IDs that can be in upper case. */
+  @DistributedLock((id: string) => [lockKey`order:${id}`, lockKey`order:${id.toLowerCase()}`], {
+    wait: 0,
+    ...LONG_LEASE,
+  })
+  async changeInBothCases(id: string): Promise<void> {
+    await gates.get(id)?.pass();
+  }
 }
 
 class Payments {
@@ -182,13 +192,14 @@ const outcomeOf = (call: Promise<unknown>): Promise<string> =>
     (error: unknown) => (error as { code?: string }).code ?? String(error),
   );
 
-function keep(lock: Lock): string {
-  held.set(lock.key, lock);
+function keep(lock: Lock, key = lock.key): string {
+  held.set(key, lock);
   return locks.guarantees().fencing === 'none' ? 'no token' : String(lock.fencingToken);
 }
 
 const methods = {
   change: (id: string) => app.get(Orders).change(id),
+  changeInBothCases: (id: string) => app.get(Orders).changeInBothCases(id),
   pay: (id: string, amount?: number) => payments.plain!.get(Payments).pay(id, amount),
   refuse: (id: string) => payments.plain!.get(Payments).refuse(id),
 };
@@ -197,7 +208,7 @@ const commands = {
   /** Resolves to the fencing token, or to `null` if the key is contended. */
   async acquire(key: string, options?: AcquireOptions) {
     const lock = await locks.tryAcquire(key, { ...LONG_LEASE, ...options });
-    return lock && keep(lock);
+    return lock && keep(lock, key);
   },
   release: async (key: string) => held.get(key)!.release(),
   detach: async (key: string) => held.get(key)!.detach(),
@@ -222,8 +233,11 @@ const commands = {
   },
   url: (kind: keyof typeof payments) => payments[kind]!.getUrl(),
   query: async (statement: string) => void (await sql!.query(statement)),
-  once: (key: string) =>
-    outcomeOf(onceInTransaction(sql!.client, key, { wait: 0 }, newResult).then(({ result }) => result)),
+  /** @param padding changes the length of the result */
+  once(key: string, options?: OnceOptions, padding = '') {
+    const call = onceInTransaction(sql!.client, key, { wait: 0, ...options }, () => ({ ...newResult(), padding }));
+    return outcomeOf(call.then(({ result }) => result));
+  },
   lockInTransaction: (key: string, options: { readonly mode?: 'row' }) =>
     outcomeOf(lockInTransaction(sql!.client, key, { wait: 0, ...options }).then(() => 'locked')),
 };

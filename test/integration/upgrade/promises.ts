@@ -59,6 +59,40 @@ const excludesInTransaction =
     expect(outcomes).toEqual(["'locked'", 'LOCK_CONTENDED']);
   };
 
+const inUpperCase =
+  (check: Check): Check =>
+  (first, second, id) =>
+    check(first, second, id.toUpperCase());
+
+const runsTickOnce: Check = async (first, second, id) => {
+  const tick = Date.now();
+  expect([await first.runJob(id, tick), await second.runJob(id, tick)]).toEqual([true, false]);
+};
+
+const growsTokens: Check = async (first, second, id) => {
+  let last = 0n;
+  for (const instance of [first, second, first, second]) {
+    const token = BigInt((await instance.acquire(id))!);
+    expect(token).toBeGreaterThan(last);
+    last = token;
+    await instance.release(id);
+  }
+};
+
+/** Commits a call of `onceInTransaction()`. A release that does not know the options makes the call without them. */
+async function commitOnce(instance: Instance, ...[key, options, padding]: Parameters<Instance['once']>) {
+  await instance.query('BEGIN');
+  let outcome = await instance.once(key, options ?? {}, padding ?? '');
+  if (outcome === 'LOCK_OPTIONS') outcome = await instance.once(key, {}, padding ?? '');
+  await instance.query('COMMIT');
+  return outcome;
+}
+
+const replaysOnce: Check = async (first, second, id) => {
+  const result = await commitOnce(first, id);
+  expect([result, await commitOnce(second, id)]).toEqual([isResult, result]);
+};
+
 /** The checks, by the feature that a store needs for them. */
 export const PROMISES = {
   locks: {
@@ -69,21 +103,18 @@ export const PROMISES = {
       expect(await second.call('change', `${id}: é`)).toBe('LOCK_CONTENDED');
       await first.finish(`${id}: é`);
     },
-    'a tick runs once': async (first, second, id) => {
-      const tick = Date.now();
-      expect([await first.runJob(id, tick), await second.runJob(id, tick)]).toEqual([true, false]);
-    },
+    'a method that locks its ID in both cases excludes another': inUpperCase(async (first, second, id) => {
+      await first.begin('changeInBothCases', id);
+      expect(await second.call('changeInBothCases', id)).toBe('LOCK_CONTENDED');
+      expect(await second.call('change', id.toLowerCase())).toBe('LOCK_CONTENDED');
+      await first.finish(id);
+    }),
+    'a tick runs once': runsTickOnce,
+    'a tick runs once for an ID in upper case': inUpperCase(runsTickOnce),
   },
   tokens: {
-    'tokens grow': async (first, second, id) => {
-      let last = 0n;
-      for (const instance of [first, second, first, second]) {
-        const token = BigInt((await instance.acquire(id))!);
-        expect(token).toBeGreaterThan(last);
-        last = token;
-        await instance.release(id);
-      }
-    },
+    'tokens grow': growsTokens,
+    'tokens grow for an ID in upper case': inUpperCase(growsTokens),
   },
   transfers: {
     'a detached lock is resumed': async (first, second, id) => {
@@ -131,18 +162,33 @@ export const PROMISES = {
     'an encrypted response is replayed': replaysResponse('encrypted', () => '/orders'),
   },
   once: {
-    'the result of onceInTransaction() is replayed': async (first, second, id) => {
-      const results: string[] = [];
-      for (const instance of [first, second]) {
-        await instance.query('BEGIN');
-        results.push(await instance.once(id));
-        await instance.query('COMMIT');
+    'the result of onceInTransaction() is replayed': replaysOnce,
+    'the result of onceInTransaction() is replayed for an ID in upper case': inUpperCase(replaysOnce),
+    'the result of onceInTransaction() is replayed with a fingerprint': async (first, second, id) => {
+      // What follows the result is decoded differently for each padding of its base64.
+      for (const padding of ['', 'x', 'xx', 'xxx']) {
+        const call = [`${id}:${padding.length}`, { fingerprint: { amount: 5 } }, padding] as const;
+        const result = await commitOnce(first, ...call);
+        expect([result, await commitOnce(second, ...call)]).toEqual([isResult, result]);
       }
-      expect(results).toEqual([isResult, results[0]]);
+    },
+    'onceInTransaction() does not run again after a result that was too large': async (first, second, id) => {
+      const result = await commitOnce(first, id, { fingerprint: { amount: 5 }, maxSize: 1 });
+      const repeat = await commitOnce(second, id, { fingerprint: { amount: 5 } });
+      // 0.1.0 has no limit, so its own result is replayed.
+      expect([result, 'Error: Unable to deserialize cloned data due to invalid or unsupported version.']).toContain(
+        repeat,
+      );
     },
   },
   transactionLocks: {
     'a transaction lock excludes another': excludesInTransaction({}),
+    'onceInTransaction() excludes another for an ID in upper case': inUpperCase(async (first, second, id) => {
+      await Promise.all([first.query('BEGIN'), second.query('BEGIN')]);
+      const outcomes = [await first.once(id), await second.once(id)];
+      await Promise.all([first.query('COMMIT'), second.query('ROLLBACK')]);
+      expect(outcomes).toEqual([isResult, 'LOCK_CONTENDED']);
+    }),
     'a transaction lock on a row excludes another': excludesInTransaction({ mode: 'row' }),
   },
 } satisfies Record<string, Record<string, Check>>;
