@@ -60,6 +60,7 @@ test('nothing runs while the record store is down, and a result is returned even
   try {
     expect(await idempotency.run('k', body)).toBe(1);
     await expect(idempotency.run('k', { wait: 0 }, body)).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    await expect(idempotency.forget('k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
     expect(runs).toBe(1);
     await redis.restart();
     // The client reconnects in the background.
