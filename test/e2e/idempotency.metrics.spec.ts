@@ -80,7 +80,7 @@ it('counts every outcome and every kind of possible duplicate, without LockModul
   await run('a');
   expect([await valuesOf(CALLS), await valuesOf(DUPLICATES)]).toEqual([
     { executed: 1, unavailable: 0 },
-    { leaseLost: 0, maxHold: 0, notRecorded: 0 },
+    { leaseLost: 0, maxHold: 0, notRecorded: 0, takeover: 0 },
   ]);
 
   await run('a');
@@ -105,7 +105,7 @@ it('counts every outcome and every kind of possible duplicate, without LockModul
 
   expect([await valuesOf(CALLS), await valuesOf(DUPLICATES), sdk.spans]).toEqual([
     { executed: 5, replayed: 2, conflict: 1, mismatch: 1, notReplayable: 1, unavailable: 1, cancelled: 1 },
-    { leaseLost: 1, maxHold: 1, notRecorded: 1 },
+    { leaseLost: 1, maxHold: 1, notRecorded: 1, takeover: 0 },
     [],
   ]);
 });

@@ -85,7 +85,8 @@ function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordS
     // That package would replay it as an empty response.
     if (found.state === 'completed' && found.response === undefined)
       throw new IdempotencyNotReplayableError(key, unknownFormat().message);
-    return found;
+    // Its contract has no takeover.
+    return found.state === 'acquired' ? { state: 'acquired' } : found;
   };
   const idOf = (key: string, owner: string): string => JSON.stringify([key, owner]);
   return {

@@ -2,6 +2,14 @@ import type { RecordState } from '../../core/contract/index.js';
 import { isObject, optionError } from '../../core/options/index.js';
 import { parseJson } from '../../utils/parse-json.js';
 
+/** How long a sweep spares an expired lease, so that the repeat of a crashed call still finds it. */
+export const EXPIRED_LEASE_RETENTION_MS = 600_000;
+
+/** Returns the state of a granted lease. */
+export function acquired(isTakeover: boolean): RecordState {
+  return isTakeover ? { state: 'acquired', isTakeover } : { state: 'acquired' };
+}
+
 /** The state of a record that exists. */
 export type LiveRecord = Exclude<RecordState, { readonly state: 'acquired' }>;
 

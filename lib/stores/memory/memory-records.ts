@@ -8,7 +8,7 @@ import {
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../common/key-listeners.js';
-import { recordState, type LiveRecord } from '../common/records.js';
+import { acquired, EXPIRED_LEASE_RETENTION_MS, recordState, type LiveRecord } from '../common/records.js';
 
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
@@ -75,8 +75,9 @@ class MemoryRecords implements RecordStore {
     this.#sweep();
     const found = this.#live(key);
     if (found && found.owner !== owner) return recordState(found.owner, found.fingerprint, found.response);
+    const previous = this.#entries.get(key)?.owner ?? owner;
     this.#entries.set(key, { owner, fingerprint, response: 'null', expiresAt: this.clock.now() + lockTtl });
-    return { state: 'acquired' };
+    return acquired(previous !== owner);
   }
 
   async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
@@ -136,8 +137,8 @@ class MemoryRecords implements RecordStore {
         this.#unswept = this.#entries.entries();
         return;
       }
-      const [key, { expiresAt }] = next.value;
-      if (expiresAt <= now) this.#entries.delete(key);
+      const [key, { owner, expiresAt }] = next.value;
+      if (expiresAt + (owner === undefined ? 0 : EXPIRED_LEASE_RETENTION_MS) <= now) this.#entries.delete(key);
     }
   }
 }

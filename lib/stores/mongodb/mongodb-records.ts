@@ -8,7 +8,7 @@ import {
 import { sleep } from '../../utils/clock.js';
 import { inChunks } from '../../utils/in-chunks.js';
 import type { LeaseRequest } from '../common/lease-hold.js';
-import { recordState, type LiveRecord } from '../common/records.js';
+import { acquired, recordState, type LiveRecord } from '../common/records.js';
 import {
   IS_LIVE,
   isHeldBy,
@@ -47,6 +47,8 @@ interface RecordDocument {
   readonly fingerprint: string;
   /** JSON, because BSON does not keep every value and property name. */
   readonly response: string | null;
+  /** The last owner that has replaced the expired lease of another. Other documents lack this field. */
+  readonly takenOverBy?: string;
 }
 
 interface RenewalBatch {
@@ -73,7 +75,7 @@ class MongodbRecords implements RecordStore {
     this.description = settings.description;
     this.#leases = new LeaseCollection(settings, {
       kind: 'record',
-      projection: { owner: 1, fingerprint: 1, response: 1 },
+      projection: { owner: 1, fingerprint: 1, response: 1, takenOverBy: 1 },
       probe: (request) => acquisitionOf(request, ''),
     });
   }
@@ -90,8 +92,10 @@ class MongodbRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const acquisition = acquisitionOf({ key, owner, ttl: lockTtl }, fingerprint);
-    const { acquired, found } = await this.#leases.acquire(acquisition, signal);
-    return acquired ? { state: 'acquired' } : recordState(found.owner, found.fingerprint, found.response);
+    const { acquired: isGranted, found } = await this.#leases.acquire(acquisition, signal);
+    return isGranted
+      ? acquired(found.takenOverBy === owner)
+      : recordState(found.owner, found.fingerprint, found.response);
   }
 
   complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
@@ -137,6 +141,16 @@ class MongodbRecords implements RecordStore {
 }
 
 function acquisitionOf(request: LeaseRequest, fingerprint: string): Acquisition {
+  const owner = literal(request.owner);
   const isAvailable = { $or: [{ $not: IS_LIVE }, isHeldBy(request.owner)] };
-  return { ...request, grants: [[isAvailable, { fingerprint: literal(fingerprint), response: null }]] };
+  const isTakeover = { $and: [{ $not: IS_LIVE }, hasType('$owner', 'string'), { $ne: ['$owner', owner] }] };
+  const fields = { fingerprint: literal(fingerprint), response: null };
+  // The reply has only the updated document, so a takeover must leave a mark in it.
+  return {
+    ...request,
+    grants: [
+      [isTakeover, { ...fields, takenOverBy: owner }],
+      [isAvailable, fields],
+    ],
+  };
 }

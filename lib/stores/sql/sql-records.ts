@@ -4,7 +4,7 @@ import { readText, unlessNull } from '../../sql/results.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
-import { recordState, type LiveRecord } from '../common/records.js';
+import { acquired, recordState, type LiveRecord } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
 import { SqlRunner } from './sql-runner.js';
 import type { SqlListener, SqlServer } from './sql-server.js';
@@ -19,14 +19,14 @@ import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 export interface RecordStatements {
   /**
    * `@id @key @owner @fingerprint @ttl`. Selects the live row: `owner` (NULL once completed), `fingerprint` and
-   * `response`. If there is none, it may acquire the key and return the new row. If it returns no row, the caller runs
-   * {@link take} or retries.
+   * `response`. If there is none, it may acquire the key and return the new row, with the owner of the lease that it has
+   * `replaced`. If it returns no row, the caller runs {@link take} or retries.
    */
   readonly read: Statement;
   /** The same parameters. Inserts a lease, or replaces an expired row. */
   readonly take?: Statement;
-  /** Whether {@link take} acquired the key. */
-  readonly hasTaken?: (result: SqlResult) => boolean;
+  /** Returns the state if {@link take} has acquired the key. */
+  readonly grantOf?: (result: SqlResult) => RecordState | undefined;
   /** `@id @owner @response @ttl`, `@id @owner`, `@id @owner @ttl`. Change the owner's live lease. */
   readonly complete: Statement;
   readonly release: Statement;
@@ -35,7 +35,10 @@ export interface RecordStatements {
   readonly inspect: Statement;
   /** `@id`. Deletes the live row if it is completed. */
   readonly forget: Statement;
-  /** `@limit`. Deletes up to `@limit` expired rows, which it finds through the index. Skips locked rows. */
+  /**
+   * `@limit`. Deletes up to `@limit` expired rows, which it finds through the index. Skips locked rows, and
+   * leases that have expired recently.
+   */
   readonly sweep: Statement;
 }
 
@@ -166,16 +169,18 @@ export class SqlRecords implements RecordStore {
   }
 
   async #acquire(
-    { read, take, hasTaken }: RecordStatements,
+    { read, take, grantOf }: RecordStatements,
     run: (statement: Statement) => Promise<SqlResult>,
     owner: string,
   ): Promise<RecordState> {
     for (;;) {
       const [row] = (await run(read)).rows;
       if (row !== undefined) {
-        return ownerOf(row) === owner ? { state: 'acquired' } : this.#stateOf(row);
+        if (ownerOf(row) !== owner) return this.#stateOf(row);
+        return acquired((unlessNull(row['replaced'] ?? null, 'replaced', readText) ?? owner) !== owner);
       }
-      if (take && hasTaken?.(await run(take))) return { state: 'acquired' };
+      const grant = take && grantOf?.(await run(take));
+      if (grant) return grant;
     }
   }
 

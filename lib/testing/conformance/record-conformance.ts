@@ -90,12 +90,26 @@ export function recordConformance(
       await b.complete(completed, 'one', 'old result', 50);
       await sleep(100);
       for (const name of [key, completed]) {
-        assert.deepEqual(await b.acquire(name, 'two', 'new', HOUR), { state: 'acquired' });
+        assert.equal((await b.acquire(name, 'two', 'new', HOUR)).state, 'acquired');
         assert.deepEqual(await a.acquire(name, 'three', 'old', HOUR), { state: 'in-flight', fingerprint: 'new' });
         assert.equal(await a.complete(name, 'one', 'late result', HOUR), false);
         assert.equal(await b.complete(name, 'two', 'new result', HOUR), true);
         const replay = { state: 'completed', fingerprint: 'new', response: 'new result' };
         assert.deepEqual(await a.acquire(name, 'three', 'old', HOUR), replay);
+      }
+    });
+
+    test("no takeover is reported after a result, a release, or the owner's own lease", async (a, b, key) => {
+      await a.acquire(key, 'one', 'f', HOUR);
+      await a.release(key, 'one');
+      const [lease, completed] = await expiredRecords(a, key);
+      for (const [name, owner] of [
+        [key, 'two'],
+        [completed, 'two'],
+        [lease, 'one'],
+      ] as const) {
+        const found = await b.acquire(name, owner, 'f', HOUR);
+        assert.ok(found.state === 'acquired' && !found.isTakeover, name);
       }
     });
 

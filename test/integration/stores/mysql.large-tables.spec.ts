@@ -32,7 +32,8 @@ const options = { ...TIMEOUTS, connection: server.url };
 // Spread like hashes, but in ascending order, which is much faster to insert.
 const ID = "UNHEX(RPAD(LPAD(HEX(id * 20000), 8, '0'), 64, '0'))";
 const LIVE = 'UTC_TIMESTAMP() + INTERVAL 86400 + id SECOND';
-const EXPIRED = 'UTC_TIMESTAMP() - INTERVAL id SECOND';
+// Beyond the time for which a sweep spares the lease of a record.
+const EXPIRED = 'UTC_TIMESTAMP() - INTERVAL 3600 + id SECOND';
 const LOCK = `${ID}, id, id, id, '', NULL, '2000-01-01'`;
 // A third of the calls are in flight.
 const RECORD = `${ID}, id, IF(id % 3 = 0, id, NULL), '', '1'`;

@@ -21,7 +21,8 @@ afterAll(() => server.stop());
 
 const ID = 'sha256(int4send(n))';
 const LIVE = "now() + interval '1 day' + n * interval '1 second'";
-const EXPIRED = "now() - n * interval '1 second'";
+// Beyond the time for which a sweep spares the lease of a record.
+const EXPIRED = "now() - (3600 + n) * interval '1 second'";
 
 const fill = (table: string, values: string, rows = ROWS) =>
   server.query(`INSERT INTO ${table} SELECT ${values} FROM generate_series(1, ${rows}) AS n`);

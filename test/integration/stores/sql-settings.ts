@@ -69,19 +69,23 @@ async function expectWarnings(database: Database, warning: Outcome['warnsOf']): 
   );
 }
 
-/** Leaves an expired row in each table, for the first sweep of a new store. */
+/** Leaves an expired row in each table, for the first sweep of a new store, and a lease that it must spare. */
 async function expectSweeps(database: Database): Promise<void> {
   const [crashed, records] = [await open(database.store()), await open(database.records())];
   await take(crashed, 'expired', { ttl: 1 });
-  await records.acquire('expired', 'owner', '', 1);
+  await records.acquire('expired', 'owner', '', HOUR);
+  await records.acquire('crashed', 'owner', '', 1);
+  await records.complete('expired', 'owner', null, 1);
 
   await until(async () => {
     const [store, next] = [await open(database.store()), await open(database.records())];
     await next.acquire('trigger', 'owner', '', HOUR);
     await next.release('trigger', 'owner');
     await Promise.all([store.close(), next.close()]);
-    return (await database.count('distributed_lock')) + (await database.count('idempotency_record')) === 0;
+    return (await database.count('distributed_lock')) === 0 && (await database.count('idempotency_record')) <= 1;
   }, 10_000);
+  expect(await records.acquire('crashed', 'next', '', HOUR)).toEqual({ state: 'acquired', isTakeover: true });
+  await records.release('crashed', 'next');
 }
 
 /** Renews several locks and permits together, and expects that they keep another process out. */

@@ -40,9 +40,10 @@ export interface IdempotencyEvents {
   possibleDuplicate: IdempotencyEventSubject & {
     /**
      * `leaseLost`: the lease expired or was deleted, or the application closed during the call. `maxHold`: that
-     * limit has freed the key. `notRecorded`: the record could not be stored.
+     * limit has freed the key. `notRecorded`: the record could not be stored. `takeover`: the call has replaced
+     * the expired lease of a run that never ended, as after a crash. Redis cannot report that.
      */
-    readonly reason: 'leaseLost' | 'maxHold' | 'notRecorded';
+    readonly reason: 'leaseLost' | 'maxHold' | 'notRecorded' | 'takeover';
   };
 }
 
@@ -56,7 +57,7 @@ export type OutcomeEventName = Exclude<IdempotencyEventName, 'possibleDuplicate'
 
 export type DuplicateReason = IdempotencyEvents['possibleDuplicate']['reason'];
 
-export const DUPLICATE_REASONS: readonly DuplicateReason[] = ['leaseLost', 'maxHold', 'notRecorded'];
+export const DUPLICATE_REASONS: readonly DuplicateReason[] = ['leaseLost', 'maxHold', 'notRecorded', 'takeover'];
 
 export const OUTCOME_EVENT_NAMES: readonly OutcomeEventName[] = [
   'executed',

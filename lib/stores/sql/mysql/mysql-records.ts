@@ -1,7 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { bytes, deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
-import { readRecordOptions } from '../../common/records.js';
+import { acquired, EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement, type SqlResult } from '../statement.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
@@ -14,6 +14,8 @@ export type MysqlRecordsOptions = Pick<
 >;
 
 const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
+/** What an acquisition has found, as its insert id. An insert of a new row leaves that at 0. */
+const FOUND = { free: 0n, live: 1n, expiredLease: 2n };
 const sql = (source: string) => statement('question', source);
 
 /**
@@ -34,12 +36,15 @@ function createRecords(options: MysqlRecordsOptions): RecordStore {
 
 function recordStatements(table: string): RecordStatements {
   const live = `${ON_PRIMARY} AND id = @id AND owner = @owner AND expires_at > ${NOW}`;
-  // Assignments run from left to right, so `expires_at`, which the others test, comes last. A nonzero insert id means
-  // that the row was live.
+  // Assignments run from left to right, so `expires_at`, which the others test, comes last.
   const renewed = ['owner', 'fingerprint', 'response', 'expires_at'].map(
     (column) => `${column} = IF(expires_at <= ${NOW}, VALUES(${column}), ${column})`,
   );
-  const key = `lock_key = IF(expires_at <= ${NOW}, VALUES(lock_key), IF(LAST_INSERT_ID(1), lock_key, lock_key))`;
+  const found = `IF(expires_at <= ${NOW},
+    IF(owner <> VALUES(owner), ${FOUND.expiredLease}, ${FOUND.free}), ${FOUND.live})`;
+  const key = `lock_key = IF(LAST_INSERT_ID(${found}) = ${FOUND.live}, lock_key, VALUES(lock_key))`;
+  const sweepable = `${ON_PRIMARY} AND expires_at <= ${NOW}
+    AND (owner IS NULL OR expires_at <= ${NOW} - INTERVAL ${EXPIRED_LEASE_RETENTION_MS * 1_000} MICROSECOND)`;
   const unexpired = `${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}`;
   const read = sql(`
     SELECT owner, ${bytes('fingerprint')} AS fingerprint, ${bytes('response')} AS response
@@ -50,7 +55,10 @@ function recordStatements(table: string): RecordStatements {
       INSERT INTO ${table} (id, lock_key, owner, fingerprint, response, expires_at)
       VALUES (IF(${ON_PRIMARY}, @id, NULL), ${text('@key')}, @owner, @fingerprint, NULL, ${LATER})
       ON DUPLICATE KEY UPDATE ${[key, ...renewed].join(', ')}`),
-    hasTaken: ({ insertId }: SqlResult) => insertId === 0n,
+    grantOf: ({ insertId }: SqlResult) =>
+      insertId === FOUND.free || insertId === FOUND.expiredLease
+        ? acquired(insertId === FOUND.expiredLease)
+        : undefined,
     complete: sql(
       `UPDATE ${table} SET owner = NULL, response = ${text('@response')}, expires_at = ${LATER} WHERE ${live}`,
     ),
@@ -58,6 +66,6 @@ function recordStatements(table: string): RecordStatements {
     extend: sql(`UPDATE ${table} SET expires_at = ${LATER} WHERE ${live}`),
     inspect: read,
     forget: sql(`DELETE FROM ${table} WHERE ${unexpired} AND owner IS NULL AND response IS NOT NULL`),
-    sweep: sql(deleteUnlocked(table, 'id', `${ON_PRIMARY} AND expires_at <= ${NOW} ORDER BY expires_at`, '@limit')),
+    sweep: sql(deleteUnlocked(table, 'id', `${sweepable} ORDER BY expires_at`, '@limit')),
   };
 }

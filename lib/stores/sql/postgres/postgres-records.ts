@@ -1,7 +1,7 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
 import { deleteUnlocked } from '../../../sql/postgres-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
-import { readRecordOptions } from '../../common/records.js';
+import { EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
@@ -39,11 +39,15 @@ function recordStatements(table: string, channel: string): RecordStatements {
   const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
   // Notifies only when there is a waiter, because the server serializes transactions that send notifications.
   const announced = `CASE WHEN awaited THEN pg_notify('${channel}', encode(id, 'hex'))::text END AS announced`;
+  const sweepable = `expires_at <= now()
+    AND (owner IS NULL OR expires_at <= now() - interval '${EXPIRED_LEASE_RETENTION_MS} milliseconds')`;
   return {
     // One round trip. Returns no row if the call in progress ends while its record is being marked as awaited.
     read: sql(`
-      WITH found AS (
-        SELECT owner, fingerprint, response, awaited FROM ${table} WHERE id = @id AND expires_at > ${NOW}
+      WITH stored AS (
+        SELECT owner, fingerprint, response, awaited, expires_at FROM ${table} WHERE id = @id
+      ), found AS (
+        SELECT * FROM stored WHERE expires_at > ${NOW}
       ), taken AS (
         INSERT INTO ${table} AS ended (id, key, owner, fingerprint, expires_at)
         SELECT @id::bytea, @key::text, @owner::text, @fingerprint::text, ${LATER} WHERE NOT EXISTS (SELECT FROM found)
@@ -56,9 +60,9 @@ function recordStatements(table: string, channel: string): RecordStatements {
         WHERE id = @id AND owner <> @owner AND NOT awaited AND expires_at > ${NOW} AND EXISTS (SELECT FROM found)
         RETURNING 1
       )
-      SELECT owner, fingerprint, response FROM taken
+      SELECT owner, fingerprint, response, (SELECT owner FROM stored) AS replaced FROM taken
       UNION ALL
-      SELECT owner, fingerprint, response FROM found
+      SELECT owner, fingerprint, response, NULL FROM found
       WHERE owner IS NULL OR owner = @owner OR awaited OR EXISTS (SELECT FROM marked)`),
     complete: sql(`
       UPDATE ${table} SET owner = NULL, response = @response, expires_at = ${LATER} WHERE ${live} RETURNING ${announced}`),
@@ -69,6 +73,6 @@ function recordStatements(table: string, channel: string): RecordStatements {
       DELETE FROM ${table} WHERE id = @id AND expires_at > ${NOW} AND owner IS NULL AND response IS NOT NULL`),
     // An index cannot be searched for the volatile clock_timestamp(). Without ORDER BY, the planner may expect a
     // sequential scan to reach the limit early.
-    sweep: sql(deleteUnlocked(table, 'id', 'expires_at <= now() ORDER BY expires_at', '@limit')),
+    sweep: sql(deleteUnlocked(table, 'id', `${sweepable} ORDER BY expires_at`, '@limit')),
   };
 }

@@ -1,6 +1,12 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
 import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
-import { readRecordOptions, recordState, type LiveRecord } from '../../common/records.js';
+import {
+  acquired,
+  EXPIRED_LEASE_RETENTION_MS,
+  readRecordOptions,
+  recordState,
+  type LiveRecord,
+} from '../../common/records.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, SqliteConnection, type Transaction } from './sqlite-connection.js';
 import type { SqliteDatabase, SqliteStatement } from './sqlite-driver.js';
@@ -72,9 +78,10 @@ class RecordTable {
       this.transaction((): RecordState => {
         const state = this.inspect(key, owner);
         if (state) return state;
+        const isTakeover = this.#statements.leaseOfOther.get({ key, owner }) !== undefined;
         this.change('sweep', {});
         this.change('take', { key, owner, fingerprint, ttl });
-        return { state: 'acquired' };
+        return acquired(isTakeover);
       })
     );
   }
@@ -96,11 +103,15 @@ function recordStatements(table: string) {
   const live = 'key = @key AND owner = @owner AND expires_at > @now';
   return {
     read: `SELECT owner, fingerprint, response FROM "${table}" WHERE key = @key AND expires_at > @now`,
+    leaseOfOther: `SELECT 1 FROM "${table}" WHERE key = @key AND owner <> @owner`,
     take: `INSERT OR REPLACE INTO "${table}" (key, owner, fingerprint, response, expires_at) VALUES (@key, @owner, @fingerprint, NULL, @now + @ttl)`,
     complete: `UPDATE "${table}" SET owner = NULL, response = @response, expires_at = @now + @ttl WHERE ${live}`,
     release: `DELETE FROM "${table}" WHERE ${live}`,
     extend: `UPDATE "${table}" SET expires_at = @now + @ttl WHERE ${live}`,
     forget: `DELETE FROM "${table}" WHERE key = @key AND expires_at > @now AND owner IS NULL AND response IS NOT NULL`,
-    sweep: `DELETE FROM "${table}" WHERE key IN (SELECT key FROM "${table}" WHERE expires_at <= @now LIMIT 10)`,
+    // Each acquisition sweeps, so it waits behind the leases that it spares, instead of searching past them.
+    sweep: `
+      DELETE FROM "${table}" WHERE key IN (SELECT key FROM "${table}" WHERE expires_at <= @now LIMIT 10)
+      AND (owner IS NULL OR expires_at + ${EXPIRED_LEASE_RETENTION_MS} <= @now)`,
   };
 }
