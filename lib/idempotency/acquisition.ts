@@ -47,7 +47,7 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
         `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
           `Lower maxSize, or raise the store's limit.${lease.failureNote}`,
       );
-    return recorded === undefined || recorded === content ? undefined : record.decode(recorded);
+    return recorded === undefined || recorded === content ? undefined : record.outcomeOfWinner(recorded);
   };
   return {
     kind: 'acquired',

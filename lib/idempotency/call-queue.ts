@@ -34,6 +34,8 @@ export interface Call {
   readonly key: string;
   readonly owner: string;
   readonly fingerprint: string;
+  /** Whether the call waits for a record with any fingerprint, because only its content tells whether they match. */
+  readonly acceptsAnyFingerprint: boolean;
   /** The lease time in milliseconds. */
   readonly lockTtl: number;
   /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
@@ -48,6 +50,9 @@ export interface Call {
   /** Logs a failed request that will be retried. */
   readonly onRetry: (request: 'acquisition' | 'renewal' | 'completion' | 'release', cause: unknown) => void;
 }
+
+const accepts = (call: Call, fingerprint: string): boolean =>
+  call.acceptsAnyFingerprint || call.fingerprint === fingerprint;
 
 export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
@@ -228,7 +233,7 @@ export class CallQueue {
   /** Resolves the waiters whose fingerprint matches the record. */
   #replay(found: Exclude<Turn, { readonly state: 'acquired' }>): void {
     for (const waiter of this.#waiters) {
-      if (waiter.call.fingerprint !== found.fingerprint) continue;
+      if (!accepts(waiter.call, found.fingerprint)) continue;
       this.#remove(waiter);
       waiter.resolve(found);
     }
@@ -242,8 +247,8 @@ export class CallQueue {
   /** Rejects a waiter that cannot wait for the run in flight. */
   #check(waiter: QueuedCall): void {
     if (this.#running === undefined) return;
-    const { key, fingerprint, wait } = waiter.call;
-    if (fingerprint !== this.#running) this.#reject(waiter, new IdempotencyMismatchError(key));
+    const { key, wait } = waiter.call;
+    if (!accepts(waiter.call, this.#running)) this.#reject(waiter, new IdempotencyMismatchError(key));
     else if (wait === 0 || waiter.isSurplus) this.#reject(waiter, this.#diagnose(waiter));
   }
 

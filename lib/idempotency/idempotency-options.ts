@@ -18,6 +18,7 @@ import {
 } from '../core/options/index.js';
 import { checkCodec, type ResultCodec } from '../core/result-codec.js';
 import { show } from '../utils/show.js';
+import { SCOPE_EXAMPLE, type IdempotencyScope } from './caller.js';
 
 /** The outcome of a run, as passed to `storeIf`. */
 export interface IdempotencyOutcome {
@@ -106,6 +107,12 @@ export interface IdempotencyModuleOptions extends Pick<
    * includes `default`.
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
+  /**
+   * A function that returns the identity of a request's caller. A recorded response is replayed only to the same
+   * caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or a
+   * subdomain. Default: the ID of `request.user`, with its tenant, organization or account.
+   */
+  readonly scope?: IdempotencyScope;
   /**
    * The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls
    * fail with status 410.
@@ -220,6 +227,9 @@ const MODULE_RULES = {
       `${name} is ${show(value)}, but must be a record store, such as redisRecords({ url }), or an object of named stores that includes 'default'`,
     );
   },
+  scope: rules.optional(
+    rules.func<IdempotencyScope>(`a function that identifies the caller, such as ${SCOPE_EXAMPLE}`),
+  ),
   maxSize: rules.withDefault(1_000_000, rules.count(1)),
   replayHeaders: (value: unknown, name: string, callSite: string): string[] => {
     if (value === undefined) return [];
@@ -306,5 +316,5 @@ export function readCallOptions(
 
 /** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
-  readCallOptions({} as CallSettings, given, callSite, ['name', 'shared']);
+  readCallOptions({} as CallSettings, given, callSite, ['name', 'shared', 'scope']);
 }

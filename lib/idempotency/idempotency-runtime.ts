@@ -31,7 +31,7 @@ import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { acquisitionOf, type Acquisition } from './acquisition.js';
 import { CallQueue, type Call, type Turn } from './call-queue.js';
-import { CallRecord } from './call-record.js';
+import { CallRecord, type RecordContext } from './call-record.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -39,6 +39,7 @@ import {
   type IdempotencySettings,
 } from './idempotency-options.js';
 import { OperationNames } from './operation.js';
+import type { Origin } from './origin.js';
 import { outageReporter } from './outage-reporter.js';
 import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
 import { RecordCodec } from './record-codec.js';
@@ -58,6 +59,10 @@ export interface CallIdentity {
   readonly key: string;
   /** The digest that a repeated call must match. */
   readonly fingerprint: string;
+  /** A digest that equal calls share, although their fingerprints can differ. Either of the two must match then. */
+  readonly equivalent?: string | undefined;
+  /** What else a repeat must match. It is stored in the outcome, where the releases without it ignore it. */
+  readonly origin?: Origin | undefined;
 }
 
 export interface IdempotentCall extends CallIdentity {
@@ -115,7 +120,8 @@ export class IdempotencyRuntime {
   readonly codec: RecordCodec;
   private readonly logger = new Logger('IdempotencyModule');
   private readonly reportOutage = outageReporter(this.logger);
-  private readonly warnOfRetry = throttledLog((line) => this.logger.warn(printable(line)));
+  private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
+  private readonly recordContext: RecordContext;
   private readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
@@ -134,6 +140,12 @@ export class IdempotencyRuntime {
   ) {
     this.cleaner = new Cleaner(settings.clock);
     this.codec = new RecordCodec(settings.encryption);
+    this.recordContext = {
+      codec: this.codec,
+      maxSize: settings.maxSize,
+      logger: this.logger,
+      warnThrottled: this.warnThrottled,
+    };
     for (const [name, records] of settings.records) this.addBackend(name, records);
     publishEvents(this.events, 'nestjs-distributed-lock:idempotency');
     logListenerErrors(this.events, this.logger, 'idempotency');
@@ -204,7 +216,7 @@ export class IdempotencyRuntime {
   async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite, execute } = idempotentCall;
     const recordKey = this.recordKeyOf(idempotentCall.operation, key);
-    const record = new CallRecord(recordKey, idempotentCall, this.codec, this.settings.maxSize, this.logger);
+    const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
     const settings = readCallOptions(this.settings, options, callSite);
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
     const backend = this.backendOf(store, callSite);
@@ -216,6 +228,7 @@ export class IdempotencyRuntime {
       key,
       owner,
       fingerprint,
+      acceptsAnyFingerprint: idempotentCall.equivalent !== undefined,
       lockTtl,
       maxHold,
       wait,
@@ -223,7 +236,7 @@ export class IdempotencyRuntime {
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
       onRetry: (request, cause) =>
-        this.warnOfRetry(
+        this.warnThrottled(
           `${request} of ${store}`,
           () =>
             `The record store (${records.name}) did not confirm the ${request} of "${key}", ` +
@@ -237,11 +250,11 @@ export class IdempotencyRuntime {
       call.signal?.throwIfAborted();
       if (this.closing.signal.aborted) throw new LockShutdownError(key);
       turn = await this.queueFor(backend, recordKey).join(call);
+      if (turn.state === 'completed') return record.outcomeFor(turn);
     } catch (error) {
       this.report(outcomeOfFailedWait(error, call.signal), idempotentCall);
       throw error;
     }
-    if (turn.state === 'completed') return record.decode(turn.response);
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');

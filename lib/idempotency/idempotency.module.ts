@@ -17,13 +17,16 @@ import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from 
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
 import {
   isClsTransactional,
+  isEventHandler,
   isRouteHandler,
   isSseHandler,
   refuseGrpcStream,
   routeParameters,
+  transportsOf,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
 import { LockTransactionsModule } from '../nest/transactions/transactions.module.js';
+import { scopeOf } from './header-key.js';
 import {
   DEFAULT_STORE,
   readModuleOptions,
@@ -158,7 +161,7 @@ function checkIdempotentMethods(
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
-      const { operation, options, callSite } = idempotent;
+      const { headerKey, operation, options, callSite } = idempotent;
       if (!isMetadataVerified) verifyRouteMetadata(callSite);
       isMetadataVerified = true;
       runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
@@ -176,6 +179,13 @@ function checkIdempotentMethods(
           callSite,
           "a header() key identifies a request, but the method is not a route handler. Require the header, pass the client's ID and the header's value as arguments, " +
             "use a key with both, such as 'pay:<userId>:<key>', and set fingerprint to a function that returns the request's content",
+        );
+      }
+      if (headerKey !== undefined) scopeOf(headerKey, runtime.settings.scope, callSite);
+      if (idempotent.hasScope && (transportsOf(method).length === 0 || isEventHandler(method))) {
+        throw optionError(
+          callSite,
+          "scope reads a request, but the method is not the handler of one. Remove it, and pass the caller's ID as an argument for fingerprint to return",
         );
       }
       refuseGrpcStream(method, callSite);

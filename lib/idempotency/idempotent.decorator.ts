@@ -31,6 +31,8 @@ import {
   type IdempotentCall,
   type LeaseState,
 } from './idempotency-runtime.js';
+import { SCOPE_RULE, type IdempotencyScope } from './caller.js';
+import { incomingReader, type ReadIncoming } from './incoming.js';
 import { byArguments, byHeader, type Identify } from './key-strategies.js';
 import type { Operation } from './operation.js';
 import { checkResult, execute, type Execution } from './outcome.js';
@@ -50,8 +52,13 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly shared?: boolean;
   /**
+   * Who may receive the result of a handler: the callers for whom this function returns the same identity, or with
+   * `'global'` everybody. Any other caller receives status 422. Default: the `scope` of the module.
+   */
+  readonly scope?: IdempotencyScope | 'global';
+  /**
    * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
-   * first. For a `header()` key it replaces the default, the request's body and uploads; the URL is always compared.
+   * first, or `null` for none. On a handler, it replaces the default: the content of the request.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
@@ -75,13 +82,17 @@ type RefusesVoid = <M extends (...args: never[]) => unknown>(
 interface IdempotentMethod {
   readonly id: symbol;
   readonly callSite: string;
+  readonly headerKey: HeaderKey | undefined;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;
   readonly options: IdempotencyOptions;
   /** Whether the key is read from the request. */
   readonly needsRequest: boolean;
+  /** Whether the decorator has a `scope` function. */
+  readonly hasScope: boolean;
   /** Returns the method with all of its decorators, once the class is defined. */
   readonly declared: () => object;
+  readonly readIncoming: ReadIncoming;
 }
 
 /** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
@@ -143,10 +154,13 @@ export function Idempotent(
     const idempotent = {
       id: Symbol(callSite),
       callSite,
+      headerKey: isHeaderKey(key) ? key : undefined,
       operation,
       options: given.options,
       needsRequest: isHeaderKey(key) || hasContextPlaceholder,
+      hasScope: typeof given.scope === 'function',
       declared: () => Reflect.get(target, name) as object,
+      readIncoming: incomingReader(target, name),
     };
     const wrapped = wrap(method, idempotent, identify, BodyProbe.take(target, name));
     replaceMethod(target, name, descriptor, wrapped);
@@ -154,7 +168,7 @@ export function Idempotent(
     Reflect.defineMetadata(METADATA, idempotent, target, name);
     addRecordLease(target, name, wrapped, idempotent.id);
     injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-    if (hasContextPlaceholder) requireRequest(target, name, callSite);
+    if (hasContextPlaceholder || idempotent.hasScope) requireRequest(target, name, callSite);
     bindInterceptor(target, name, descriptor);
   };
   return decorator as RefusesVoid & MethodDecorator;
@@ -175,7 +189,11 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
-    const identity = (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request }));
+    const scope = isRoute ? undefined : LockScope.of(id);
+    const context = request ?? (scope && isHandler ? current.context : undefined);
+    const incoming = (request ?? scope) ? idempotent.readIncoming(context, args) : undefined;
+    const identity =
+      (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request, incoming }));
     if (identity === undefined) return method.apply(this, args);
     if (response) identities.set(response, identity);
 
@@ -205,7 +223,6 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
-    const scope = isRoute ? undefined : LockScope.of(id);
     if (scope === undefined) return runtime.run(call);
     return scope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };
@@ -230,7 +247,7 @@ function requestOf({ context }: CurrentRequest): ExecutionContext | undefined {
 }
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
-  const { name, shared, fingerprint, ...options } = requireOptions(
+  const { name, shared, scope, fingerprint, ...options } = requireOptions(
     given,
     callSite,
     "{ retain: '24h' }",
@@ -240,6 +257,7 @@ function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
   return {
     name: rules.optional(rules.text("a string such as 'send-receipt'", /./s))(name, 'name', callSite),
     shared: rules.withDefault(false, rules.bool)(shared, 'shared', callSite),
+    scope: SCOPE_RULE(scope, 'scope', callSite),
     fingerprint,
     options,
   };

@@ -6,10 +6,14 @@ import { optionError } from '../core/options/index.js';
 import { currentRequestObject } from '../nest/interceptors/current-request.js';
 import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
 import { fingerprintOf } from '../core/fingerprint.js';
-import { readHeaderKey, targetOf, type HeaderKey } from './header-key.js';
+import type { RouteParameters } from '../nest/nest-internals.js';
+import type { IdempotencyScope } from './caller.js';
+import { readHeaderKey, scopeOf, targetOf, type HeaderKey } from './header-key.js';
 import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js';
-import type { KeyFunction } from './key-values.js';
+import type { Incoming } from './incoming.js';
+import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
+import { callerDigest, contentDigest, isWebhook, targetOrigin, tenantOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 
@@ -19,6 +23,8 @@ interface MethodCall {
   readonly runtime: IdempotencyRuntime;
   /** The HTTP request, if Nest calls the method as its handler. */
   readonly request: ExecutionContext | undefined;
+  /** The request on any transport, if Nest calls the method as its handler. */
+  readonly incoming: Incoming | undefined;
 }
 
 /** Returns the identity of a call, or `undefined` if it runs without a record. */
@@ -32,20 +38,34 @@ interface KeyStrategy {
 interface Settings {
   readonly name: string | undefined;
   readonly shared: boolean;
+  readonly scope: IdempotencyScope | 'global' | undefined;
   readonly fingerprint: ((...args: never[]) => unknown) | undefined;
 }
 
-export function byArguments(
-  source: string | KeyFunction,
-  { name: givenName, shared, fingerprint }: Settings,
-  info: MethodInfo,
-): KeyStrategy {
+export function byArguments(source: string | KeyFunction, settings: Settings, info: MethodInfo): KeyStrategy {
   const { callSite } = info;
+  const { shared, fingerprint } = settings;
   const keysOf = keyResolver(source, info);
   refuseUnscopedHeader(source, info);
-  const operation = { name: operationName(source, givenName, callSite), shared, key: source, info };
+  const operation = { name: operationName(source, settings.name, callSite), shared, key: source, info };
+  const keyValues = new WeakMap<RouteParameters, KeyValue[]>();
+
+  const originOf = async ({ runtime }: MethodCall, incoming: Incoming, key: string, payload: unknown) => {
+    const values = keyValues.get(incoming.parameters) ?? valuesOf(source, info, incoming.parameters);
+    keyValues.set(incoming.parameters, values);
+    const scope = settings.scope ?? (incoming.transport === 'rpc' ? undefined : runtime.settings.scope);
+    const comparesContent = fingerprint ? payload === undefined : !isWebhook(incoming, values);
+    // Methods that share their records can have requests of different forms.
+    const content = shared ? `content for ${callSite}` : 'content';
+    return {
+      caller: scope === 'global' ? undefined : await callerDigest(incoming, { key, values }, scope, callSite),
+      ...targetOrigin(incoming, values),
+      [content]: comparesContent ? await contentDigest(incoming, values) : undefined,
+    };
+  };
+
   const identify: Identify = async (call) => {
-    const { self, args, runtime } = call;
+    const { self, args, runtime, incoming } = call;
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
     const key = await readInput(call, callSite, () => {
@@ -54,43 +74,59 @@ export function byArguments(
       throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
     });
     const payload = await readInput(call, callSite, () => fingerprint?.apply(self, args));
+    if (fingerprint && payload === undefined && incoming === undefined) {
+      throw optionError(
+        callSite,
+        'fingerprint returned undefined, so a repeat with other arguments would be replayed. Return the data to compare, or null if there is none',
+      );
+    }
     return {
       operation: name,
       declaredOperation: operation.name.text,
       key,
       fingerprint: fingerprintOf(payload, callSite),
+      // The calls that had no fingerprint before it became null are the same calls.
+      equivalent: payload === null ? fingerprintOf(undefined, callSite) : undefined,
+      origin: incoming && (await readInput(call, callSite, () => originOf(call, incoming, key, payload))),
     };
   };
   return { operation, identify };
 }
 
-export function byHeader(headerKey: HeaderKey, { name, shared, fingerprint }: Settings, callSite: string): KeyStrategy {
+export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: string): KeyStrategy {
+  const { name, shared, fingerprint } = settings;
   if (name !== undefined || shared)
     throw optionError(
       callSite,
       'name and shared do not apply to a header() key, which belongs to its route. Remove them',
     );
+  if (settings.scope !== undefined) throw optionError(callSite, 'scope is an option of header(). Move it there');
   const identify: Identify = async (call) => {
-    const { self, args, request } = call;
-    if (request === undefined) {
+    const { self, args, runtime, request, incoming } = call;
+    if (request === undefined || incoming === undefined) {
       throw optionError(
         callSite,
         'a header() key identifies a request to this route, but other code called the method. Move the shared logic to a service. ' +
           "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
       );
     }
-    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, request));
+    const scope = scopeOf(headerKey, runtime.settings.scope, callSite);
+    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, scope, request));
     if (read === undefined) return undefined;
-    const digestOf = (payload: unknown): string => fingerprintOf([targetOf(request), payload], callSite);
-    const digest = fingerprint
-      ? digestOf(await readInput(call, callSite, () => fingerprint.apply(self, args)))
-      : await readInput(
-          call,
-          callSite,
-          async () => digestOf(await payloadOf(request, callSite)),
-          unsupportedContentFor,
-        );
-    return { operation: HEADER_OPERATION, declaredOperation: read.route, key: read.key, fingerprint: digest };
+    const payload = fingerprint
+      ? await readInput(call, callSite, () => fingerprint.apply(self, args))
+      : await readInput(call, callSite, () => payloadOf(request, callSite), unsupportedContentFor);
+    const digests = () => ({ fingerprint: fingerprintOf([targetOf(request), payload], callSite) });
+    return {
+      operation: HEADER_OPERATION,
+      declaredOperation: read.route,
+      key: read.key,
+      ...(fingerprint ? digests() : await readInput(call, callSite, digests, unsupportedContentFor)),
+      origin: {
+        ...(scope !== 'global' && tenantOrigin(incoming)),
+        content: payload === undefined ? await contentDigest(incoming, []) : undefined,
+      },
+    };
   };
   return { identify };
 }

@@ -3,7 +3,7 @@ import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
-import { SCOPE_EXAMPLE } from './header-key.js';
+import { SCOPE_EXAMPLE } from './caller.js';
 import { isFromClient, valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 
 /** What keeps the records of a method apart from those of others. */

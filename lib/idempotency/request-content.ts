@@ -16,6 +16,8 @@ export interface HttpRequest {
   readonly method: string;
   readonly url: string;
   readonly originalUrl?: string;
+  readonly params?: object;
+  readonly query?: object;
   readonly body?: unknown;
   // Express and multer
   readonly route?: { readonly path: unknown };
@@ -30,29 +32,35 @@ export interface HttpRequest {
 /** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
 export async function payloadOf(context: ExecutionContext, callSite: string): Promise<unknown> {
   const request = context.getArgByIndex<HttpRequest>(0);
-  const { headers, body, file, files, readableEnded } = request;
-  const unavailable = (what: string) =>
-    optionError(
-      callSite,
-      `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
-    );
-  const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
+  const { headers, body, readableEnded } = request;
+  const uploads = await uploadsOf(request, callSite);
   // Express 4 sets an empty object for a body that it has not parsed.
   const isUnparsed =
     body === undefined || (readableEnded === false && isObject(body) && Object.keys(body).length === 0);
   if (isUnparsed && uploads.length === 0 && (await hasContent(request)))
-    throw unavailable(`the body of type ${show(headers['content-type'])} has not been parsed`);
+    throw unavailable(`the body of type ${show(headers['content-type'])} has not been parsed`, callSite);
+  return [body, uploads];
+}
 
+/** Returns the names and contents of multer's uploads. @throws LockOptionsError if a content is not available */
+export function uploadsOf({ file, files }: HttpRequest, callSite = 'the request'): Promise<unknown[]> {
+  const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
   const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
     if (buffer !== undefined) return [fieldname, originalname, buffer];
     if (typeof path !== 'string' || path.includes('://'))
-      throw unavailable('an upload is neither in memory nor on disk');
+      throw unavailable('an upload is neither in memory nor on disk', callSite);
     const hash = createHash('sha256');
     for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
     return [fieldname, originalname, hash.digest('hex')];
   });
-  return [body, await Promise.all(contents)];
+  return Promise.all(contents);
 }
+
+const unavailable = (what: string, callSite: string): Error =>
+  optionError(
+    callSite,
+    `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
+  );
 
 /**
  * Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes

@@ -143,6 +143,19 @@ const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
   6: ['headers'],
 };
 
+/** The same for other transports, and the parameters of a handler that has no such decorator. */
+const MESSAGE_PARAMETERS = {
+  graphql: { paths: { 3: ['body'] }, byDefault: [[1, ['body']]] },
+  ws: {
+    paths: { 0: [], 3: ['body'] },
+    byDefault: [
+      [0, []],
+      [1, ['body']],
+    ],
+  },
+  rpc: { paths: { 6: [], 3: ['body'] }, byDefault: [[0, ['body']]] },
+} as const;
+
 /** The `RouteParamtypes` of `@Res()` and `@Next()`. */
 const RESPONSE_TYPES = ['1', '2'];
 
@@ -174,13 +187,33 @@ function parameterDecorators(controller: object, method: string | symbol) {
 }
 
 /** Returns the parameters of a route handler that receive the request, or a part of it. */
-export function routeParameters(controller: object, method: string): RouteParameters {
+export function routeParameters(controller: object, method: string | symbol, paths = REQUEST_PATHS): RouteParameters {
   return new Map(
     parameterDecorators(controller, method).flatMap(({ type, index, data }) => {
-      const path = REQUEST_PATHS[type];
+      const path = paths[type];
       return path ? [[index, typeof data === 'string' ? [...path, data] : path] as const] : [];
     }),
   );
+}
+
+/**
+ * Like {@link routeParameters}, for a resolver or the handler of a message. Its arguments or its payload count as the
+ * body, and the client of a gateway or the context of a message as the request.
+ */
+export function messageParameters(
+  type: object,
+  method: string | symbol,
+  transport: 'graphql' | 'ws' | 'rpc',
+): RouteParameters {
+  const { paths, byDefault } = MESSAGE_PARAMETERS[transport];
+  return parameterDecorators(type, method).length > 0
+    ? routeParameters(type, method, paths)
+    : new Map<number, readonly string[]>(byDefault);
+}
+
+/** Whether a handler has a parameter decorator from `createParamDecorator()`, whose type is not a number. */
+export function hasCustomParameter(type: object, method: string | symbol): boolean {
+  return parameterDecorators(type, method).some((parameter) => !/^\d+$/.test(parameter.type));
 }
 
 /**

@@ -245,15 +245,16 @@ export class IdempotencyConflictError extends LockException {
   }
 }
 
-/** The idempotency key was already used with a different payload. HTTP status 422. */
+/** The idempotency key was already used with a different payload, or by another caller. HTTP status 422. */
 export class IdempotencyMismatchError extends LockException {
   readonly code = LockErrorCode.IdempotencyMismatch;
 
-  constructor(key: string) {
+  /** @param difference the part of the request that differs */
+  constructor(key: string, difference = 'payload') {
     super(
       422,
       'This idempotency key was already used with a different request',
-      `the idempotency key "${key}" was already used with a different payload`,
+      `the idempotency key "${key}" was already used with a different ${difference}`,
       { key },
     );
   }

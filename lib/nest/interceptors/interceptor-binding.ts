@@ -15,6 +15,7 @@ import {
   restoreLockMetadata,
 } from '../lock-metadata.js';
 import {
+  hasCustomParameter,
   interceptorsOf,
   isGrpcHandler,
   replaceGlobalInterceptors,
@@ -100,6 +101,8 @@ export function positionInterceptors(
     // Only the context shows whether a skipped gRPC call is to send a message or an empty stream.
     isGrpcHandler(method) ||
     locks.some((lock) => lock.shape !== 'promise') ||
+    // Such a parameter may be the user, who must not receive the result of another.
+    (transport === 'ws' && hasRecordLease(method) && hasCustomParameter(type, name)) ||
     (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
   if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {

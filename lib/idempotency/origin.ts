@@ -1,0 +1,125 @@
+// A key such as 'refund:<orderId>' does not say who has sent a request, or what else it asks for. Its origin does.
+import { fingerprintOf } from '../core/fingerprint.js';
+import { canonicalKey } from '../core/keys/index.js';
+import { isObject } from '../core/options/index.js';
+import { hostParameters } from '../nest/nest-internals.js';
+import { checkScope, TENANT_NAME, visibleCaller, type IdempotencyScope } from './caller.js';
+import type { Incoming } from './incoming.js';
+import { isFromClient, type KeyValue } from './key-values.js';
+import { uploadsOf, type HttpRequest } from './request-content.js';
+
+/**
+ * The digests of the parts of a request, by name. A repeat receives the outcome of the first request only if they agree
+ * in every part that both have.
+ */
+export type Origin = Readonly<Record<string, string | undefined>>;
+
+/** The fields of a body or a query that describe one attempt, rather than what is asked for. */
+const ATTEMPT_FIELD = /^(timestamp|ts|sent_?at|nonce|sign|signature|attempts?|(trace|correlation)_?id)$/i;
+/** The names of the ID of a webhook's event, such as `body.id`, `event_id` and `notice.number`. */
+const EVENT_ID = /(^|\.)(uu)?id$|event|message|noti[fc]|deliver|webhook|callback/i;
+const CREDENTIALS = ['authorization', 'cookie', 'x-api-key'];
+
+/** Half of the digest is stored, which is as hard to guess as an owner token. */
+const digestOf = (data: unknown): string => fingerprintOf(data, 'the request').slice(0, 32);
+
+/** Returns the name of a part in which two origins differ, if any. */
+export function differenceOf(origin: Origin, stored: unknown): string | undefined {
+  if (!isObject(stored)) return undefined;
+  return Object.keys(origin).find((name) => origin[name] && stored[name] && origin[name] !== stored[name]);
+}
+
+/** Returns the caller as far as the request shows it. */
+function callerOf({ transport, context, request }: Incoming): ReturnType<typeof visibleCaller> {
+  return visibleCaller(request, transport === 'graphql' && context?.getArgByIndex(2));
+}
+
+/** The origin under a `header()` key, whose scope may be a user who can switch between tenants. */
+export function tenantOrigin(incoming: Incoming): Origin {
+  return { tenant: digestOf(callerOf(incoming).tenants) };
+}
+
+/**
+ * Returns the digest of the caller's identity. If the key names an account of the caller, its members have the same.
+ *
+ * @throws LockKeyError if `scope` returns something other than an identity
+ */
+export async function callerDigest(
+  incoming: Incoming,
+  { key, values }: { readonly key: string; readonly values: readonly KeyValue[] },
+  scope: IdempotencyScope | undefined,
+  callSite: string,
+): Promise<string | undefined> {
+  const request = incoming.request as Partial<HttpRequest> | undefined;
+  if (request === undefined) return undefined;
+  const { user, tenants } = callerOf(incoming);
+  const namesAccount = values.some((value) =>
+    isFromClient(value)
+      ? TENANT_NAME.test(value.text) && tenants.some((id) => key.includes(id))
+      : TENANT_NAME.test(value.text) || (user !== undefined && /(^|\.)(user|auth)\./.test(value.text)),
+  );
+  const scoped = (await scope?.(request as never)) ?? undefined;
+  if (scoped !== undefined) {
+    const parts = checkScope(scoped, callSite);
+    return digestOf([namesAccount ? withoutUser(parts, user) : parts]);
+  }
+  // A scope with a typo returns nothing for everybody, who must not count as one caller then.
+  const credentials = scope && user === undefined ? CREDENTIALS.flatMap((name) => request.headers?.[name] ?? []) : [];
+  return digestOf([...(namesAccount ? [] : [user, ...credentials]), ...tenants]);
+}
+
+/** Removes the user's ID from an identity such as `acme:7`. Without that ID, no part is known to be the tenant's. */
+function withoutUser(identity: string, user: string | undefined): string {
+  return user === undefined ? '' : `:${identity}:`.replace(`:${user}:`, ':');
+}
+
+/** Returns the parameters of a route's path and host, except those in the key, whose spelling a pipe may change. */
+export function targetOrigin({ transport, context }: Incoming, values: readonly KeyValue[]): Origin {
+  if (transport !== 'http' || context === undefined) return {};
+  const { params } = context.getArgByIndex<HttpRequest>(0);
+  const parts = Object.entries({ ...params }).flatMap(([name, value]): [string, string][] =>
+    values.some(({ source }) => source?.[0] === 'params' && source[1] === name)
+      ? []
+      : [[`parameter :${name}`, digestOf(canonicalKey(String(value)))]],
+  );
+  return { ...Object.fromEntries(parts), host: digestOf(hostParameters(context)) };
+}
+
+/**
+ * Whether the key is the ID of a webhook's event. That identifies the content, any field of which can differ in a
+ * redelivery. A user's request with such a key is rather an action on a resource, as in `pay:<order.id>`.
+ */
+export function isWebhook(incoming: Incoming, values: readonly KeyValue[]): boolean {
+  const names = values.flatMap((value) =>
+    value.source === undefined || (isFromClient(value) && value.source[0] !== 'params') ? value.text : [],
+  );
+  if (incoming.transport !== 'http' || !names.some((name) => EVENT_ID.test(name))) return false;
+  return names.includes('event.id') || callerOf(incoming).user === undefined;
+}
+
+/** Returns the digest of what a request asks for, or `undefined` if that is not data, such as a stream. */
+export async function contentDigest(incoming: Incoming, values: readonly KeyValue[]): Promise<string | undefined> {
+  const significant = (part: 'body' | 'query', data: unknown): unknown => {
+    if (!isObject(data) || Array.isArray(data) || ArrayBuffer.isView(data)) return data ?? {};
+    const isInKey = (name: string): boolean => values.some(({ source }) => source?.join() === `${part},${name}`);
+    return Object.fromEntries(Object.entries(data).filter(([name]) => !ATTEMPT_FIELD.test(name) && !isInKey(name)));
+  };
+  const body = significant('body', incoming.body);
+  if (incoming.transport !== 'http') return lenientDigest(body);
+  const request = incoming.request as HttpRequest;
+  // A pipe may have moved the file of an upload.
+  const uploads = await uploadsOf(request).catch(() => 'unavailable');
+  return lenientDigest([significant('query', request.query), body, uploads]);
+}
+
+function lenientDigest(data: unknown): string | undefined {
+  // A DTO or an int64 of gRPC is not plain data, but has a JSON form.
+  for (const read of [() => data, () => JSON.parse(JSON.stringify(data)) as unknown]) {
+    try {
+      return digestOf(read());
+    } catch {
+      // Tries the next form.
+    }
+  }
+  return undefined;
+}
