@@ -36,7 +36,7 @@ import {
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
-import { refuseUnscopedHeader } from './operation.js';
+import { contextInServiceError, refuseUnscopedHeader } from './operation.js';
 
 const logger = new Logger('IdempotencyModule');
 
@@ -182,6 +182,7 @@ function checkIdempotentMethods(
         );
       }
       if (headerKey !== undefined) scopeOf(headerKey, runtime.settings.scope, callSite);
+      if (idempotent.needsRequest && transportsOf(method).length === 0) throw contextInServiceError(callSite);
       if (idempotent.hasScope && (transportsOf(method).length === 0 || isEventHandler(method))) {
         throw optionError(
           callSite,

@@ -18,7 +18,7 @@ import { bindInterceptor, requireRequest } from '../nest/interceptors/intercepto
 import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { sendsEveryValue } from '../nest/interceptors/transports.js';
 import { addRecordLease, declaringPrototype, locksOf } from '../nest/lock-metadata.js';
-import { isEventHandler } from '../nest/nest-internals.js';
+import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
 import { injectedRef, injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show } from '../utils/show.js';
 import type { HeaderKey } from './header-key.js';
@@ -34,7 +34,7 @@ import {
 import { SCOPE_RULE, type IdempotencyScope } from './caller.js';
 import { incomingReader, type ReadIncoming } from './incoming.js';
 import { byArguments, byHeader, type Identify } from './key-strategies.js';
-import type { Operation } from './operation.js';
+import { contextInServiceError, type Operation } from './operation.js';
 import { checkResult, execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
@@ -187,6 +187,8 @@ function wrap(method: Method, idempotent: IdempotentMethod, identify: Identify, 
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (isRoute && current.state !== 'active' && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
+    // The start-up does not see a module that is loaded lazily.
+    if (needsRequest && !hasHeaderKey && transportsOf(declared()).length === 0) throw contextInServiceError(callSite);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const scope = isRoute ? undefined : LockScope.of(id);

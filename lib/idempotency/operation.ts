@@ -121,3 +121,12 @@ export function refuseUnscopedHeader(
       '{ fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 })',
   );
 }
+
+/** Behind a queue that requests share, the async context of a service can be that of another user's request. */
+export function contextInServiceError(callSite: string): Error {
+  return optionError(
+    callSite,
+    "the key has <ctx.…>, but the method is not a handler, so it could read another user's request, and replay their result. " +
+      "Pass the value as an argument, as in 'claim:<userId>:<campaign>' for 'claim:<ctx.user.id>:<campaign>', which keeps the records",
+  );
+}

@@ -16,7 +16,7 @@ import {
   type INestApplication,
   type ModuleMetadata,
 } from '@nestjs/common';
-import type { AbstractHttpAdapter } from '@nestjs/core';
+import { ModuleRef, type AbstractHttpAdapter } from '@nestjs/core';
 import { Args, GraphQLModule, Int, Mutation, Query, Resolver } from '@nestjs/graphql';
 import { EventPattern, MessagePattern, Payload, Transport } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
@@ -542,6 +542,16 @@ describe('a service', () => {
     await (await provide('pay:<order.id>')).pay({ id: 7, amount: 1 });
     const payments = await provide('pay:<order.id>', { fingerprint: (order: any) => order.coupon ?? null });
     expect([await payments.pay({ id: 7, amount: 1 }), runs]).toEqual([1, 0]);
+  });
+
+  it('cannot have <ctx.…> in its key, even if the start-up does not see it', async () => {
+    await expect(provide('pay:<ctx.user.id>:<order.id>')).rejects.toThrow('the method is not a handler');
+    class Late {
+      @Idempotent('claim:<ctx.user.id>')
+      async claim() {}
+    }
+    const app = await (await compile({})).init();
+    await expect((await app.get(ModuleRef).create(Late)).claim()).rejects.toThrow('the method is not a handler');
   });
 
   it('cannot have a scope', async () => {
