@@ -47,7 +47,7 @@ export interface OnceOptions<T = unknown>
   readonly retain?: Duration;
   /**
    * Plain data that identifies the content of the call, such as `{ amount }`. A repeated call with other data, or with
-   * none, fails with `IdempotencyMismatchError`. A record that was stored without a fingerprint is replayed to any call.
+   * none, fails with `IdempotencyMismatchError`. A record without a fingerprint is replayed to any call.
    */
   readonly fingerprint?: unknown;
   /**
