@@ -1,9 +1,12 @@
 import { BadRequestException, type ExecutionContext } from '@nestjs/common';
-import { checkLength } from '../core/keys/index.js';
+import { fingerprintOf } from '../core/fingerprint.js';
+import { canonicalKey, checkLength, mapIds } from '../core/keys/index.js';
 import { optionError, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
 import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './caller.js';
+import { isLiteralKey, keyIn } from './header-value.js';
+import type { CallIdentity } from './idempotency-runtime.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';
 
@@ -18,7 +21,7 @@ export interface HeaderKeyOptions {
   readonly scope?: IdempotencyScope | 'global' | undefined;
   /**
    * Whether a request without the header is refused with status 400. Otherwise it runs without a record.
-   * @default false
+   * @default true
    */
   readonly required?: boolean;
 }
@@ -29,11 +32,9 @@ export interface HeaderKey extends HeaderKeyOptions {
   readonly required: boolean;
 }
 
-const PRINTABLE = /^[\x20-\x7e]{1,255}$/;
-
 const RULES = {
   scope: SCOPE_RULE,
-  required: rules.withDefault(false, rules.bool),
+  required: rules.withDefault(true, rules.bool),
 } satisfies RulesFor<HeaderKeyOptions>;
 
 /**
@@ -75,20 +76,19 @@ export async function readHeaderKey(
   { header: name, required }: HeaderKey,
   scope: IdempotencyScope | 'global',
   context: ExecutionContext,
-): Promise<{ readonly route: string; readonly key: string } | undefined> {
+): Promise<{ readonly route: string; readonly key: string; readonly sentKey: string | undefined } | undefined> {
   const request = context.getArgByIndex<HttpRequest>(0);
-  const value = request.headers[name.toLowerCase()];
-  if (value === undefined || value === '') {
+  const sent = request.headers[name.toLowerCase()]?.toString();
+  if (sent === undefined) {
     if (required) throw new BadRequestException(`The header ${name} is required`);
     return undefined;
   }
-  if (typeof value !== 'string' || !PRINTABLE.test(value)) {
-    throw new BadRequestException(`The header ${name} must be one string of 1 to 255 printable characters`);
-  }
+  const value = keyIn(sent, name);
   const callSite = `header('${name}')`;
   const route = routeOf(request, context);
   const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
-  return { route, key: checkLength(headerKeyOf(route, owner, value), 'the key', callSite) };
+  const key = checkLength(headerKeyOf(route, owner, value), 'the key', callSite);
+  return { route, key, sentKey: isLiteralKey(sent) ? headerKeyOf(route, owner, sent) : undefined };
 }
 
 /** Returns the method, the declared path and the constraints of a request's route, such as `POST /orders/:id`. */
@@ -97,8 +97,33 @@ function routeOf({ method, route, routeOptions }: HttpRequest, context: Executio
   return [method, routeOptions?.url ?? route?.path, constraints].flat().filter(Boolean).map(String).join(' ');
 }
 
-/** Returns the URL and host parameters, which identify the requested resource. */
-export function targetOf(context: ExecutionContext): unknown {
-  const { originalUrl, url } = context.getArgByIndex<HttpRequest>(0);
-  return [originalUrl ?? url, hostParameters(context)];
+/**
+ * Returns the digests of a request's URL, host parameters and payload. The fingerprint has the URL as it was sent, as
+ * in 0.1.0. A URL that has other spellings gets an equivalent, which they all share.
+ */
+export function digestsOf(
+  context: ExecutionContext,
+  payload: unknown,
+  callSite: string,
+): Pick<CallIdentity, 'fingerprint' | 'equivalent'> {
+  const { originalUrl, url: ownUrl } = context.getArgByIndex<HttpRequest>(0);
+  const url = originalUrl ?? ownUrl;
+  const digestFor = (spelling: string): string =>
+    fingerprintOf([[spelling, hostParameters(context)], payload], callSite);
+  const fingerprint = digestFor(url);
+  if (!url.includes('&') && mapIds(url, () => '') === url) return { fingerprint };
+  const canonical = withSortedQuery(canonicalKey(url));
+  return { fingerprint, equivalent: canonical === url ? fingerprint : digestFor(canonical) };
+}
+
+/** Parameters of one name, such as `a[]` and `a[0]`, keep their order, which is that of an array. */
+function withSortedQuery(url: string): string {
+  const start = url.indexOf('?') + 1;
+  if (start === 0) return url;
+  const pairs = url
+    .slice(start)
+    .split('&')
+    .map((pair) => ({ pair, name: pair.split(/=|\[|%5B/i, 1).join() }))
+    .sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
+  return url.slice(0, start) + pairs.map(({ pair }) => pair).join('&');
 }

@@ -267,7 +267,7 @@ const MODULE_RULES = {
 } satisfies RulesFor<IdempotencyModuleOptions & { readonly reset?: unknown }>;
 
 export type IdempotencySettings = Values<typeof MODULE_RULES>;
-type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
+export type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
 
 export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
   return readOptions(

@@ -9,6 +9,7 @@ import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
 import { EventHub } from '../core/engine/reporting/event-hub.js';
 import {
   IDEMPOTENCY_EVENT_NAMES,
+  type DuplicateReason,
   type IdempotencyEvents,
   type IdempotencyEventSubject,
   type OutcomeEventName,
@@ -19,6 +20,7 @@ import {
   IdempotencyMismatchError,
   LockShutdownError,
 } from '../core/errors/index.js';
+import { canonicalKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { logListenerErrors, publishEvents, startupLog } from '../nest/event-reporting.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
@@ -29,12 +31,13 @@ import { deferErrors } from '../utils/deferred-errors.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
-import { acquisitionOf, type Acquisition } from './acquisition.js';
-import { CallQueue, type Call, type Turn } from './call-queue.js';
+import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
+import { CallQueue, type Call } from './call-queue.js';
 import { CallRecord, type RecordContext } from './call-record.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
+  type CallSettings,
   type IdempotencyOptions,
   type IdempotencySettings,
 } from './idempotency-options.js';
@@ -57,6 +60,8 @@ export interface CallIdentity {
   /** The `operation` of its events: the name with unresolved placeholders, or the route of a `header()` key. */
   readonly declaredOperation?: string;
   readonly key: string;
+  /** The key with the quotes and repeats that its header had. */
+  readonly sentKey?: string | undefined;
   /** The digest that a repeated call must match. */
   readonly fingerprint: string;
   /** A digest that equal calls share, although their fingerprints can differ. Either of the two must match then. */
@@ -80,6 +85,16 @@ export interface LeaseState {
   /** The lease time in ms, with the module's default applied. */
   readonly ttl: number;
   readonly isHeld: () => boolean;
+}
+
+/** A call that asks for a record. */
+interface RecordRequest {
+  /** The same for all spellings of the key. */
+  readonly id: string;
+  readonly call: IdempotentCall;
+  readonly backend: NamedStore<RecordStore>;
+  readonly settings: CallSettings;
+  readonly reportDuplicate: (reason: DuplicateReason) => void;
 }
 
 const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): IdempotencyEventSubject => ({
@@ -213,16 +228,46 @@ export class IdempotencyRuntime {
    * Waits until the key has a completed record, or this call may run its callback. Reports the outcome of the call only
    * if that wait fails.
    */
-  async acquire(idempotentCall: IdempotentCall): Promise<Acquisition | StoredOutcome> {
-    const { key, fingerprint, options, callSite, execute } = idempotentCall;
-    const recordKey = this.recordKeyOf(idempotentCall.operation, key);
+  async acquire(call: IdempotentCall): Promise<Acquisition | StoredOutcome> {
+    const { clock } = this.settings;
+    const settings = readCallOptions(this.settings, call.options, call.callSite);
+    const backend = this.backendOf(settings.store ?? DEFAULT_STORE, call.callSite);
+    const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
+    const id = JSON.stringify([backend.name, this.recordKeyOf(call.operation, key)]);
+    this.running.refuseNested(id, call);
+    let hasReported = false;
+    const reportDuplicate = (reason: DuplicateReason): void => {
+      if (!hasReported) this.events.emit('possibleDuplicate', { ...subjectOf(call), reason });
+      hasReported = true;
+    };
+    const request = { id, call, backend, settings, reportDuplicate };
+    const start = clock.now();
+    let copy: Acquisition | undefined;
+    try {
+      // 0.1.0 knows only the key as it was sent, so that has a record too. The canonical key is always the last one,
+      // which prevents a deadlock.
+      const first = await this.acquireRecord(sentKey, request);
+      if (sentKey === key || first.kind !== 'acquired') return first;
+      copy = first;
+      const wait = Math.max(0, settings.wait - (clock.now() - start));
+      const found = await this.acquireRecord(key, { ...request, settings: { ...settings, wait } });
+      if (found.kind === 'acquired') return withCopy(found, copy);
+      await copy.release();
+      return found;
+    } catch (error) {
+      void copy?.release();
+      this.report(outcomeOfFailedWait(error, call.options.signal), call);
+      throw error;
+    }
+  }
+
+  private async acquireRecord(spelling: string, request: RecordRequest): Promise<Acquisition | StoredOutcome> {
+    const { id, call: idempotentCall, backend, settings, reportDuplicate } = request;
+    const { key, fingerprint, options, execute } = idempotentCall;
+    const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf } = settings;
+    const recordKey = this.recordKeyOf(idempotentCall.operation, spelling);
     const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
-    const settings = readCallOptions(this.settings, options, callSite);
-    const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf, store = DEFAULT_STORE } = settings;
-    const backend = this.backendOf(store, callSite);
     const records = backend.store;
-    const id = JSON.stringify([store, recordKey]);
-    this.running.refuseNested(id, record.subject);
     const owner = ownerToken();
     const call: Call = {
       key,
@@ -235,26 +280,20 @@ export class IdempotencyRuntime {
       maxWaiters,
       signal: options.signal,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
-      onRetry: (request, cause) =>
+      onRetry: (failed, cause) =>
         this.warnThrottled(
-          `${request} of ${store}`,
+          `${failed} of ${backend.name}`,
           () =>
-            `The record store (${records.name}) did not confirm the ${request} of "${key}", ` +
+            `The record store (${records.name}) did not confirm the ${failed} of "${key}", ` +
             `which will be retried: ${detailOf(cause)}`,
         ),
     };
-    let turn: Turn;
-    try {
-      // The factory or the hook of a provider can call before the module's own onModuleInit().
-      if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
-      call.signal?.throwIfAborted();
-      if (this.closing.signal.aborted) throw new LockShutdownError(key);
-      turn = await this.queueFor(backend, recordKey).join(call);
-      if (turn.state === 'completed') return record.outcomeFor(turn);
-    } catch (error) {
-      this.report(outcomeOfFailedWait(error, call.signal), idempotentCall);
-      throw error;
-    }
+    // The factory or the hook of a provider can call before the module's own onModuleInit().
+    if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
+    call.signal?.throwIfAborted();
+    if (this.closing.signal.aborted) throw new LockShutdownError(key);
+    const turn = await this.queueFor(backend, recordKey).join(call);
+    if (turn.state === 'completed') return record.outcomeFor(turn);
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
@@ -262,7 +301,7 @@ export class IdempotencyRuntime {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
           if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);
-          this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
+          reportDuplicate(reason);
         }),
       onEnd: () => {
         this.leases.delete(lease);

@@ -8,7 +8,7 @@ import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.j
 import { fingerprintOf } from '../core/fingerprint.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
 import type { IdempotencyScope } from './caller.js';
-import { readHeaderKey, scopeOf, targetOf, type HeaderKey } from './header-key.js';
+import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';
 import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js';
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
@@ -116,11 +116,12 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
     const payload = fingerprint
       ? await readInput(call, callSite, () => fingerprint.apply(self, args))
       : await readInput(call, callSite, () => payloadOf(request, callSite), unsupportedContentFor);
-    const digests = () => ({ fingerprint: fingerprintOf([targetOf(request), payload], callSite) });
+    const digests = () => digestsOf(request, payload, callSite);
     return {
       operation: HEADER_OPERATION,
       declaredOperation: read.route,
       key: read.key,
+      sentKey: read.sentKey,
       ...(fingerprint ? digests() : await readInput(call, callSite, digests, unsupportedContentFor)),
       origin: {
         ...(scope !== 'global' && tenantOrigin(incoming)),

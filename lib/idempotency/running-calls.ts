@@ -1,5 +1,6 @@
 import { optionError } from '../core/options/index.js';
 import { AsyncContext } from '../utils/async-context.js';
+import { show } from '../utils/show.js';
 
 interface RunningCall {
   /** The store and the key of its record. */
@@ -21,11 +22,11 @@ export class RunningCalls {
   }
 
   /** @throws LockOptionsError if the current code is a part of a call with this `id` */
-  refuseNested(id: string, subject: string): void {
+  refuseNested(id: string, { callSite, key }: { readonly callSite: string; readonly key: string }): void {
     if (!this.#current().some((call) => call.id === id)) return;
     throw optionError(
-      subject,
-      'the running call with this key has made this call, and would wait for itself. ' +
+      callSite,
+      `the running call with the key ${show(key)} has made this call, and would wait for itself. ` +
         'Retry in a loop or in an undecorated method, or call again after the first call has ended',
     );
   }

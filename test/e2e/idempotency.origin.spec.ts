@@ -416,7 +416,7 @@ it('a resolver replays to the same user with the same arguments', async () => {
   const refund = async (sent: Sent, amount: string) => {
     const body = { query: `mutation { refund(id: "7", amount: "${amount}") }` };
     const { data, errors } = JSON.parse((await send({ ...sent, path: '/graphql', body })).body);
-    return data?.refund ?? errors[0].extensions.originalError?.statusCode;
+    return data?.refund ?? errors[0].message;
   };
   const results = [
     await refund(ALICE, '1'),
@@ -424,7 +424,7 @@ it('a resolver replays to the same user with the same arguments', async () => {
     await refund(ALICE, '2'),
     await refund(ALICE, '1'),
   ];
-  expect(results).toEqual([1, 422, 422, 1]);
+  expect(results).toEqual([1, ...Array(2).fill(expect.stringContaining('a different request')), 1]);
 });
 
 it.each(['socket', 'plain', 'custom'])(
