@@ -54,9 +54,11 @@ export interface Call {
 const accepts = (call: Call, fingerprint: string): boolean =>
   call.acceptsAnyFingerprint || call.fingerprint === fingerprint;
 
+type Grant = Extract<RecordState, { readonly state: 'acquired' }>;
+
 export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
-  { readonly state: 'acquired'; readonly end: () => void } | Extract<RecordState, { readonly state: 'completed' }>;
+  (Grant & { readonly end: () => void }) | Extract<RecordState, { readonly state: 'completed' }>;
 
 interface QueuedCall extends Activity {
   readonly call: Call;
@@ -159,7 +161,7 @@ export class CallQueue {
         this.#failure = undefined;
         failures = 0;
         if (found.state === 'acquired') {
-          await this.#run(next);
+          await this.#run(next, found);
           polls = 0;
           continue;
         }
@@ -216,14 +218,14 @@ export class CallQueue {
   }
 
   /** Resolves when the waiter's run has ended. */
-  async #run(waiter: QueuedCall): Promise<void> {
+  async #run(waiter: QueuedCall, grant: Grant): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // The caller has gone while the request was in flight.
       await this.backend.store.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
     this.#remove(waiter);
-    const ended = new Promise<void>((end) => waiter.resolve({ state: 'acquired', end }));
+    const ended = new Promise<void>((end) => waiter.resolve({ ...grant, end }));
     this.#setRunning(waiter.call.fingerprint);
     this.#isRunningHere = true;
     await ended;

@@ -295,6 +295,13 @@ export class IdempotencyRuntime {
     const turn = await this.queueFor(backend, recordKey).join(call);
     if (turn.state === 'completed') return record.outcomeFor(turn);
 
+    if (turn.isTakeover) {
+      this.logger.warn(
+        `${record.subject}: an earlier call has not ended, as after a crash, so its work may be repeated.`,
+      );
+      reportDuplicate('takeover');
+    }
+
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
     const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
