@@ -34,6 +34,7 @@ import {
 import { SCOPE_RULE, type IdempotencyScope } from './caller.js';
 import { incomingReader, type ReadIncoming } from './incoming.js';
 import { byArguments, byHeader, type Identify } from './key-strategies.js';
+import { describeHeader } from './open-api.js';
 import { contextInServiceError, type Operation } from './operation.js';
 import { checkResult, execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
@@ -170,6 +171,7 @@ export function Idempotent(
     injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
     if (hasContextPlaceholder || idempotent.hasScope) requireRequest(target, name, callSite);
     bindInterceptor(target, name, descriptor);
+    if (isHeaderKey(key)) describeHeader(target, name, key);
   };
   return decorator as RefusesVoid & MethodDecorator;
 }

@@ -11,18 +11,11 @@ import {
 } from '@nestjs/swagger';
 import { DistributedLock, LockModule } from '../../lib/index.js';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { describeHeader } from '../../lib/idempotency/open-api.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 
 const ERRORS = ['400', '409', '410', '422', '503'];
 
-function Keyed(required = true): MethodDecorator {
-  const key = header('Idempotency-Key', { scope: 'global', required });
-  return (target, name, descriptor) => {
-    (Idempotent(key) as MethodDecorator)(target, name, descriptor);
-    describeHeader(target, name, { header: key.header, required });
-  };
-}
+const Keyed = (required?: boolean) => Idempotent(header('Idempotency-Key', { scope: 'global', required }));
 
 class Receipt {
   @ApiProperty({ type: String })

@@ -15,6 +15,8 @@ const REGISTRY_ONLY = {
   CXX: 'false',
   // The install script of an old Nest, which a benchmarked library brings, would fetch a list of sponsors.
   DISABLE_OPENCOLLECTIVE: '1',
+  // That of a package which Swagger brings would send analytics.
+  SCARF_ANALYTICS: 'false',
 };
 
 test.each([
