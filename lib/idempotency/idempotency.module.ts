@@ -35,7 +35,7 @@ import {
 } from './idempotency-options.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
-import { idempotentMethodIn, idempotentMethodOf } from './idempotent.decorator.js';
+import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
 import { contextInServiceError, refuseUnscopedHeader } from './operation.js';
 
 const logger = new Logger('IdempotencyModule');

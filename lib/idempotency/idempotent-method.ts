@@ -1,0 +1,146 @@
+// What a method with `@Idempotent()` does when it is called.
+import type { ExecutionContext } from '@nestjs/common';
+import { lastValueFrom, tap } from 'rxjs';
+import { optionError } from '../core/options/index.js';
+import type { BodyProbe } from '../nest/decorators/body-probe.js';
+import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
+import { warnIfHung } from '../nest/interceptors/hung-holder.js';
+import { LockScope } from '../nest/interceptors/lock-scope.js';
+import { sendsEveryValue } from '../nest/interceptors/transports.js';
+import { declaringPrototype } from '../nest/lock-metadata.js';
+import { isObservableInstance, type Method } from '../nest/method-decorator.js';
+import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
+import { injectedRef } from '../nest/runtime-ref.js';
+import type { HeaderKey } from './header-key.js';
+import type { HttpResponse } from './http-internals.js';
+import type { IdempotencyOptions } from './idempotency-options.js';
+import {
+  IDEMPOTENCY_RUNTIME,
+  type CallIdentity,
+  type IdempotencyRuntimeRef,
+  type IdempotentCall,
+  type LeaseState,
+} from './idempotency-runtime.js';
+import type { ReadIncoming } from './incoming.js';
+import type { Identify } from './key-strategies.js';
+import { contextInServiceError, type Operation } from './operation.js';
+import { checkResult, execute, type Execution } from './outcome.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
+
+/** One use of `@Idempotent()`. */
+export interface IdempotentMethod {
+  readonly id: symbol;
+  readonly callSite: string;
+  readonly headerKey: HeaderKey | undefined;
+  /** `undefined` for a `header()` key, which belongs to its route. */
+  readonly operation: Operation | undefined;
+  readonly options: IdempotencyOptions;
+  /** Whether the key is read from the request. */
+  readonly needsRequest: boolean;
+  /** Whether the decorator has a `scope` function. */
+  readonly hasScope: boolean;
+  /** Returns the method with all of its decorators, once the class is defined. */
+  readonly declared: () => object;
+  readonly readIncoming: ReadIncoming;
+}
+
+/** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
+const identities = new WeakMap<object, CallIdentity>();
+
+const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
+
+export function markIdempotent(prototype: object, name: string | symbol, method: Method, use: IdempotentMethod): void {
+  Reflect.defineMetadata(METADATA, use, method);
+  Reflect.defineMetadata(METADATA, use, prototype, name);
+}
+
+export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
+  Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
+
+/**
+ * Like {@link idempotentMethodOf}, but also finds a use below a decorator that replaces the function without copying
+ * its metadata.
+ */
+export function idempotentMethodIn(prototype: object | null, name: string): IdempotentMethod | undefined {
+  const owner = declaringPrototype(prototype, name);
+  return owner ? (Reflect.getOwnMetadata(METADATA, owner, name) as IdempotentMethod | undefined) : undefined;
+}
+
+export function wrap(
+  method: Method,
+  idempotent: IdempotentMethod,
+  identify: Identify,
+  probe: BodyProbe | undefined,
+): Method {
+  const { id, operation, options, callSite, needsRequest, declared } = idempotent;
+  const hasHeaderKey = operation === undefined;
+  return async function (...args) {
+    const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
+    const runtime = ref.current ?? (await ref.started(callSite));
+    const current = CurrentRequest.get();
+    // The current request may be that of another handler, which calls this method.
+    const isHandler = current !== undefined && idempotentMethodOf(current.context.getHandler()) === idempotent;
+    const isRoute = isHandler && current.routeHandler !== undefined;
+    // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
+    if (isRoute && current.state !== 'active' && !isInsideAnyHandler()) throw new RequestAbandoned();
+    if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
+    // The start-up does not see a module that is loaded lazily.
+    if (needsRequest && !hasHeaderKey && transportsOf(declared()).length === 0) throw contextInServiceError(callSite);
+    const request = isRoute ? requestOf(current) : undefined;
+    const response = request?.getArgByIndex<HttpResponse>(1);
+    const scope = isRoute ? undefined : LockScope.of(id);
+    const context = request ?? (scope && isHandler ? current.context : undefined);
+    const incoming = (request ?? scope) ? idempotent.readIncoming(context, args) : undefined;
+    const identity =
+      (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request, incoming }));
+    if (identity === undefined) return method.apply(this, args);
+    if (response) identities.set(response, identity);
+
+    let emitted = 0;
+    const body = async (): Promise<unknown> => {
+      const result: unknown = await method.apply(this, args);
+      if (!isObservableInstance(result)) return result;
+      // An Observable has its effect on subscription, which must happen under the lease.
+      return lastValueFrom(result.pipe(tap(() => (emitted += 1))), { defaultValue: undefined });
+    };
+    const refuseLostValues = (): void => {
+      if (emitted <= 1 || (isHandler && !sendsEveryValue(current.context)) || isEventHandler(declared())) return;
+      throw optionError(
+        callSite,
+        `the method has run, and its Observable emitted ${emitted} values, but a record holds one. End it with toArray() or last()`,
+      );
+    };
+    const watchedBody = (lease: LeaseState): Promise<unknown> =>
+      current
+        ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ...lease }, body)
+        : body();
+    const call: IdempotentCall = {
+      ...identity,
+      options,
+      callSite,
+      args,
+      execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
+    };
+    if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
+    if (scope === undefined) return runtime.run(call);
+    return scope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
+  };
+}
+
+/**
+ * Skips a handler whose caller has received an error during the wait, so that a retry runs it. A run now could not be
+ * replayed. An event still runs, because its sender receives no error, and may never retry.
+ */
+function unlessFailed(call: IdempotentCall, request: CurrentRequest): IdempotentCall {
+  if (isEventHandler(request.context.getHandler())) return call;
+  const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
+  return {
+    ...call,
+    execute: (lease) => (request.outcome === 'error' ? Promise.resolve(skipped()) : call.execute(lease)),
+  };
+}
+
+/** Returns the execution context of a route, unless its handler is calling itself. */
+function requestOf({ context }: CurrentRequest): ExecutionContext | undefined {
+  return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
+}
