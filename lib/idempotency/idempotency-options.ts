@@ -3,6 +3,7 @@ import { systemClock, type Clock, type RecordStore } from '../core/contract/inde
 import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/backend/open-stores.js';
 import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
+import { checkFingerprint } from '../core/fingerprint.js';
 import {
   hasMethod,
   isObject,
@@ -16,7 +17,7 @@ import {
   type RulesFor,
   type Values,
 } from '../core/options/index.js';
-import { checkCodec, type ResultCodec } from '../core/result-codec.js';
+import { checkCodec, DEFAULT_MAX_SIZE, type ResultCodec } from '../core/result-codec.js';
 import { show } from '../utils/show.js';
 import { SCOPE_EXAMPLE, type IdempotencyScope } from './caller.js';
 
@@ -230,7 +231,7 @@ const MODULE_RULES = {
   scope: rules.optional(
     rules.func<IdempotencyScope>(`a function that identifies the caller, such as ${SCOPE_EXAMPLE}`),
   ),
-  maxSize: rules.withDefault(1_000_000, rules.count(1)),
+  maxSize: rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1)),
   replayHeaders: (value: unknown, name: string, callSite: string): string[] => {
     if (value === undefined) return [];
     if (!isHeaderList(value))
@@ -287,9 +288,7 @@ const CALL_EXAMPLE = "{ retain: '24h' }";
  */
 export function readFingerprint(given: IdempotencyOptions, callSite: string): unknown {
   const { fingerprint } = requireOptions(given, callSite, CALL_EXAMPLE) as IdempotencyOptions;
-  if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
-  const what = typeof fingerprint === 'function' ? 'function' : 'promise';
-  throw optionError(callSite, `fingerprint is a ${what}, but must be the value to compare`);
+  return checkFingerprint(fingerprint, callSite);
 }
 
 /**
