@@ -37,6 +37,7 @@ import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
 import { contextInServiceError, refuseUnscopedHeader } from './operation.js';
+import { refuseUncoveredRoutes } from './write-routes.js';
 
 const logger = new Logger('IdempotencyModule');
 
@@ -158,6 +159,7 @@ function checkIdempotentMethods(
 ): void {
   let isMetadataVerified = false;
   for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
+    refuseUncoveredRoutes(type.prototype);
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;

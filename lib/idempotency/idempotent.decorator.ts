@@ -16,8 +16,11 @@ import { checkCallOptions, type IdempotencyOptions } from './idempotency-options
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { idempotentMethodOf, markIdempotent, wrap } from './idempotent-method.js';
 import { incomingReader } from './incoming.js';
-import { byArguments, byHeader } from './key-strategies.js';
+import { byArguments, byHeader, type Identify } from './key-strategies.js';
+import type { KeyFunction } from './key-values.js';
 import { describeHeader } from './open-api.js';
+import type { HttpRequest } from './request-content.js';
+import { coverController, isWriteMethod, optOut } from './write-routes.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**
@@ -59,6 +62,16 @@ type RefusesVoid = <M extends (...args: never[]) => unknown>(
     ? { error: 'an idempotent method is asynchronous: declare it async, and await its calls' }
     : undefined;
 
+type Key = string | HeaderKey | KeyFunction;
+
+interface Use {
+  readonly key: Key;
+  readonly options: IdempotentOptions;
+  readonly callSite: string;
+  /** Whether the decorator is on the class. */
+  readonly isOfController?: boolean;
+}
+
 const logger = new Logger('IdempotencyModule');
 
 const EXAMPLE_USES = "@Idempotent('pay:<callback.id>') or, for a key that the client sends, @Idempotent(header(…))";
@@ -66,8 +79,17 @@ const EXAMPLE_USES = "@Idempotent('pay:<callback.id>') or, for a key that the cl
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
+ * Runs a route once for each key that its client sends. On a controller, it covers every route that writes, unless that
+ * has an `@Idempotent()` of its own.
+ */
+export function Idempotent(key: HeaderKey, options?: IdempotentOptions): RefusesVoid & MethodDecorator & ClassDecorator;
+/** Exempts a route from the `@Idempotent()` of its controller. */
+export function Idempotent(key: false): MethodDecorator;
+/**
  * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was
  * sent. Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
+ *
+ * A handler replays only to the same caller with the same content. Any other request with the key receives status 422.
  *
  * A failure is not recorded, so the next call runs the method again. The exception is a 4xx response under a
  * {@link header} key.
@@ -84,42 +106,87 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
  */
 export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),
-  options: IdempotentOptions = {},
-): RefusesVoid & MethodDecorator {
+  options?: IdempotentOptions,
+): RefusesVoid & MethodDecorator;
+export function Idempotent(key: Key | false, options: IdempotentOptions = {}): unknown {
   refuseBareUse(EXAMPLE_USES, key);
-  const decorator: MethodDecorator = (target, name, descriptor) => {
-    const use = `@Idempotent(${typeof key === 'string' ? show(key) : '…'})`;
-    const method = decoratedMethod(use, target, name, descriptor);
-    const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
-    const given = readDecoratorOptions(options, callSite);
-    for (const warning of durationUnitWarnings(options, callSite)) logger.warn(warning);
-    const info = methodInfo(target, name, method, callSite);
-    checkUse(key, info);
-    refuseStreams(target, name, method, callSite);
-
-    const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, callSite) : byArguments(key, given, info);
-    const hasContextPlaceholder = readsRequest(key, info);
-    const idempotent = {
-      id: Symbol(callSite),
-      callSite,
-      headerKey: isHeaderKey(key) ? key : undefined,
-      operation,
-      options: given.options,
-      needsRequest: isHeaderKey(key) || hasContextPlaceholder,
-      hasScope: typeof given.scope === 'function',
-      declared: () => Reflect.get(target, name) as object,
-      readIncoming: incomingReader(target, name),
-    };
-    const wrapped = wrap(method, idempotent, identify, BodyProbe.take(target, name));
-    replaceMethod(target, name, descriptor, wrapped);
-    markIdempotent(target, name, wrapped, idempotent);
-    addRecordLease(target, name, wrapped, idempotent.id);
-    injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-    if (hasContextPlaceholder || idempotent.hasScope) requireRequest(target, name, callSite);
-    bindInterceptor(target, name, descriptor);
-    if (isHeaderKey(key)) describeHeader(target, name, key);
+  const use = `@Idempotent(${typeof key === 'string' || key === false ? show(key) : '…'})`;
+  return (target: object, name: string | symbol, descriptor: PropertyDescriptor): void => {
+    if (typeof target === 'function' && (name as unknown) === undefined) {
+      decorateController(target, key, options);
+      return;
+    }
+    decoratedMethod(use, target, name, descriptor);
+    if (key === false) optOut(target, name);
+    else
+      decorate(
+        { key, options, callSite: `${use} on ${target.constructor.name}.${String(name)}` },
+        target,
+        name,
+        descriptor,
+      );
   };
-  return decorator as RefusesVoid & MethodDecorator;
+}
+
+function decorateController(
+  type: { readonly name: string; readonly prototype?: unknown },
+  key: Key | false,
+  options: IdempotentOptions,
+): void {
+  const use = `@Idempotent(…) on the class ${type.name}`;
+  if (!isHeaderKey(key))
+    throw optionError(
+      use,
+      "a controller takes only a key such as header('Idempotency-Key'). Put any other on a method",
+    );
+  const prototype = type.prototype as object;
+  for (const name of coverController(prototype, use)) {
+    const descriptor = { value: Reflect.get(prototype, name) as unknown };
+    decorate({ key, options, callSite: `${use}, for ${name}()`, isOfController: true }, prototype, name, descriptor);
+  }
+}
+
+function decorate(use: Use, target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
+  const { key, options, callSite } = use;
+  const method = descriptor.value as Method;
+  const given = readDecoratorOptions(options, callSite);
+  for (const warning of durationUnitWarnings(options, callSite)) logger.warn(warning);
+  const info = methodInfo(target, name, method, callSite);
+  checkUse(key, info);
+  refuseStreams(target, name, method, use);
+
+  const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, callSite) : byArguments(key, given, info);
+  const hasContextPlaceholder = readsRequest(key, info);
+  const idempotent = {
+    id: Symbol(callSite),
+    callSite,
+    headerKey: isHeaderKey(key) ? key : undefined,
+    operation,
+    options: given.options,
+    needsRequest: isHeaderKey(key) || hasContextPlaceholder,
+    hasScope: typeof given.scope === 'function',
+    declared: () => Reflect.get(target, name) as object,
+    readIncoming: incomingReader(target, name),
+  };
+  const wrapped = wrap(
+    method,
+    idempotent,
+    use.isOfController ? forWrites(identify) : identify,
+    BodyProbe.take(target, name),
+  );
+  replaceMethod(target, name, descriptor, wrapped);
+  markIdempotent(target, name, wrapped, idempotent);
+  addRecordLease(target, name, wrapped, idempotent.id);
+  injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
+  if (hasContextPlaceholder || idempotent.hasScope) requireRequest(target, name, callSite);
+  bindInterceptor(target, name, descriptor);
+  if (isHeaderKey(key)) describeHeader(target, name, key);
+}
+
+/** Leaves out a `GET` request to an `@All()` route, and the call of one route by another, which has the record. */
+function forWrites(identify: Identify): Identify {
+  return async (call) =>
+    isWriteMethod(call.request?.getArgByIndex<HttpRequest>(0).method) ? identify(call) : undefined;
 }
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
@@ -152,7 +219,7 @@ function checkUse(key: unknown, { method, arity = method.length, callSite }: Met
   }
 }
 
-function refuseStreams(target: object, name: string | symbol, method: Method, callSite: string): void {
+function refuseStreams(target: object, name: string | symbol, method: Method, { callSite, isOfController }: Use): void {
   const declared = Reflect.getMetadata('design:returntype', target, name) as
     { readonly prototype?: unknown } | undefined;
   const prototype = declared?.prototype;
@@ -161,6 +228,7 @@ function refuseStreams(target: object, name: string | symbol, method: Method, ca
   if (!isStream && !isGenerator && locksOf(method).every(({ shape }) => shape === 'promise')) return;
   throw optionError(
     callSite,
-    'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data',
+    'the method returns a stream, which cannot be stored for a repeated call. Return a promise of data' +
+      (isOfController ? ', or give the route @Idempotent(false)' : ''),
   );
 }

@@ -1,7 +1,7 @@
 // Writes the metadata that @nestjs/swagger reads, without loading that package. See PRIVATE-APIS.md.
-import { HttpStatus, RequestMethod } from '@nestjs/common';
-import { HTTP_CODE_METADATA, METHOD_METADATA } from '@nestjs/common/constants.js';
-import { routeParameters } from '../nest/nest-internals.js';
+import { HttpStatus } from '@nestjs/common';
+import { HTTP_CODE_METADATA } from '@nestjs/common/constants.js';
+import { httpMethodOf, routeParameters } from '../nest/nest-internals.js';
 
 const PARAMETERS = 'swagger/apiParameters';
 const CLASS_HEADERS = 'swagger/apiHeaders';
@@ -64,7 +64,7 @@ function addParameter(controller: object, name: string, handler: object, { heade
 function addResponses(controller: object, name: string, handler: object): void {
   const declared = Reflect.getMetadata(RESPONSES, handler) as object | undefined;
   const ofClass = (Reflect.getMetadata(RESPONSES, controller) ?? {}) as object;
-  const isPost = Reflect.getMetadata(METHOD_METADATA, handler) === RequestMethod.POST;
+  const isPost = httpMethodOf(handler) === 'POST';
   const httpCode = Reflect.getMetadata(HTTP_CODE_METADATA, handler) as number | undefined;
 
   const responses = (): object => {

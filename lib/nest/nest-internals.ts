@@ -1,10 +1,19 @@
 // What this package knows about Nest beyond its public API. PRIVATE-APIS.md gives the reasons, and the
 // effect if Nest changes it.
 import 'reflect-metadata';
-import { Controller, Headers, Sse, Version, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
+import {
+  Controller,
+  Headers,
+  RequestMethod,
+  Sse,
+  Version,
+  type ExecutionContext,
+  type NestInterceptor,
+} from '@nestjs/common';
 import {
   HOST_METADATA,
   INTERCEPTORS_METADATA,
+  METHOD_METADATA,
   PATH_METADATA,
   REDIRECT_METADATA,
   RENDER_METADATA,
@@ -162,6 +171,11 @@ const RESPONSE_TYPES = ['1', '2'];
 /** Whether Nest calls a method as the handler of an HTTP route. */
 export function isRouteHandler(method: object): boolean {
   return Reflect.hasMetadata(PATH_METADATA, method);
+}
+
+/** Returns the HTTP method of a route, such as `POST` or `ALL`, and `undefined` for any other function. */
+export function httpMethodOf(handler: object): string | undefined {
+  return RequestMethod[Reflect.getMetadata(METHOD_METADATA, handler) as RequestMethod];
 }
 
 /** Whether a handler has `@TsRestHandler()` or `@Implement()` of oRPC, each of which binds an interceptor. */

@@ -112,6 +112,16 @@ describe('the OpenAPI document', () => {
     ]);
   });
 
+  it('has the header of a decorated controller', async () => {
+    @Controller()
+    @Keyed()
+    class Covered {
+      @Post()
+      async create() {}
+    }
+    expect(await operationOf(Covered)).toEqual(await operationOf(Orders));
+  });
+
   it('has the routes that a controller inherits', async () => {
     @Controller()
     class Derived extends Orders {}

@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import { AsyncContext } from '../../utils/async-context.js';
+import { declaringPrototype } from '../lock-metadata.js';
 import type { Method } from '../method-decorator.js';
 
 const PROBE = Symbol.for('nestjs-distributed-lock:body-probe');
@@ -30,7 +31,9 @@ export class BodyProbe {
 
   /** Removes and returns the probe of the decorators applied so far. Decorators applied later get a new one. */
   static take(prototype: object, name: string | symbol): BodyProbe | undefined {
-    const probe = Reflect.getOwnMetadata(PROBE, prototype, name) as BodyProbe | undefined;
+    // A class decorator can wrap a method that the class inherits.
+    const owner = declaringPrototype(prototype, name) ?? prototype;
+    const probe = Reflect.getOwnMetadata(PROBE, owner, name) as BodyProbe | undefined;
     Reflect.deleteMetadata(PROBE, prototype, name);
     return probe;
   }
