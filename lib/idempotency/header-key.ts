@@ -63,8 +63,8 @@ export function scopeOf(
   if (found !== undefined) return found;
   throw optionError(
     callSite,
-    'header() has no scope, so one client could receive the response of another. In the options of IdempotencyModule or ' +
-      `of header(), set scope to a function such as ${SCOPE_EXAMPLE}. If all clients may share responses, give header() scope: 'global'`,
+    'scope is undefined in header() and in IdempotencyModule, so one client could receive the response of another. ' +
+      `Set one of them to a function such as ${SCOPE_EXAMPLE}. If all clients may share responses, give header() scope: 'global'`,
   );
 }
 

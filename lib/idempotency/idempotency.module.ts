@@ -168,6 +168,9 @@ function checkIdempotentMethods(
       isMetadataVerified = true;
       runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
 
+      // testIdempotency() replaces the module's scope, which a test that sends no request does not need.
+      if (headerKey && !runtime.settings.allowDirectCalls) scopeOf(headerKey, runtime.settings.scope, callSite);
+
       refuseContractHandler(type.prototype, name, method, callSite);
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
         throw optionError(
@@ -183,7 +186,6 @@ function checkIdempotentMethods(
             "use a key with both, such as 'pay:<userId>:<key>', and set fingerprint to a function that returns the request's content",
         );
       }
-      if (headerKey !== undefined) scopeOf(headerKey, runtime.settings.scope, callSite);
       if (idempotent.needsRequest && transportsOf(method).length === 0) throw contextInServiceError(callSite);
       if (idempotent.hasScope && (transportsOf(method).length === 0 || isEventHandler(method))) {
         throw optionError(

@@ -159,7 +159,7 @@ it.each<[string, () => unknown[], string]>([
     'Use the order',
   ],
   ['a header key on a service', () => [byHeader()], 'not a route handler'],
-  ['a header key without a scope', () => [Idempotent(header('Key')), Post()], 'header() has no scope'],
+  ['a header key without a scope', () => [Idempotent(header('Key'))], 'scope is undefined'],
   ['server-sent events', () => [Sse(), byHeader()], 'cannot be replayed'],
   ['an unknown store', () => [Idempotent('pay:<0>', { store: 'other' })], "no record store 'other'"],
   [

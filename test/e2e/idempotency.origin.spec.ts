@@ -33,6 +33,7 @@ import {
 } from '../../lib/idempotency/index.js';
 import { lockKey } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
+import { testIdempotency } from '../../lib/testing/index.js';
 import { freePort } from '../../tools/servers/ports.js';
 import { watchEvents } from '../support/idempotency-events.js';
 import { ErrorLog } from '../support/nest/application.js';
@@ -392,7 +393,12 @@ describe("the module's scope", () => {
   });
 
   it('or that of header() is required at start-up', async () => {
-    await expect((await compile({ controllers: [Orders] })).init()).rejects.toThrow('header() has no scope');
+    await expect((await compile({ controllers: [Orders] })).init()).rejects.toThrow('scope is undefined');
+  });
+
+  it('is not needed by a test that calls the handler directly', async () => {
+    const app = await (await compile({ controllers: [Orders] }, testIdempotency())).init();
+    expect(await app.get(Orders).create()).toBe(1);
   });
 });
 
