@@ -3,6 +3,7 @@ import { canonicalKey, checkKey, checkText, mapIds } from '../core/keys/index.js
 import { optionError } from '../core/options/index.js';
 import { parseJson } from '../utils/parse-json.js';
 import { show } from '../utils/show.js';
+import { keyIn } from './header-value.js';
 import { HEADER_OPERATION, headerKeyOf } from './record-key.js';
 
 /** What a user calls the operation of `run()`, which has no name. */
@@ -63,16 +64,23 @@ function isHeaderKey(parts: unknown): parts is Parameters<typeof headerKeyOf> {
 }
 
 function headerCandidate(route: string, scope: string | null, given: string): Candidate {
-  // A header that is sent twice arrives as a list.
-  const single = /^(.+), \1$/.exec(given)?.[1] ?? given;
-  const unquoted = parseJson(single);
-  const values = spellingsOf(typeof unquoted === 'string' ? unquoted : single)
+  // The value may have been quoted, and the header sent twice.
+  const values = spellingsOf(keyOrValue(given))
     .flatMap((value) => [value, JSON.stringify(value)])
-    .flatMap((value) => [value, `${value}, ${value}`]);
+    .flatMap((value) => [value, `${value}, ${value}`, `${value},${value}`]);
   const keys = (scope === null ? [null] : spellingsOf(scope)).flatMap((owner) =>
     [...new Set([...values, given])].map((value) => headerKeyOf(route, owner, value)),
   );
   return { operation: route, name: HEADER_OPERATION, keys };
+}
+
+function keyOrValue(value: string): string {
+  try {
+    return keyIn(value, '');
+  } catch {
+    // The release 0.1.0 has stored records for values that are now refused.
+    return value;
+  }
 }
 
 function spellingsOf(key: string): string[] {

@@ -32,8 +32,8 @@ class Billing {
   readonly region = 'eu';
   runs = 0;
 
-  @Idempotent('refund:<orderId>')
-  async refund(orderId: number | string, gate?: Gate): Promise<number> {
+  @Idempotent('refund:<0>')
+  async refund(_orderId: number | string, gate?: Gate): Promise<number> {
     await gate?.pass();
     return (this.runs += 1);
   }
@@ -199,6 +199,9 @@ describe('the spellings of a key', () => {
     ['"abc"', 'abc', 'user-1'],
     ['abc', '"abc"', 'user-1'],
     ['abc, abc', 'abc', 'user-1'],
+    ['abc,abc', 'abc', 'user-1'],
+    ['abc', '"abc",abc', 'user-1'],
+    ['"a, b"', 'a, b', 'user-1'],
     [`"${UPPER_ID}"`, ID, 'user-1'],
     ['abc', 'abc', UPPER_ID],
   ])('of the header %s are forgotten by %s, for %s', async (sent, given, user) => {
@@ -311,7 +314,7 @@ describe('the store', () => {
     const records = memoryRecords();
     const { service } = await boot({ records });
     await service.run('a', () => 1);
-    records[method] = () => Promise.reject(new Error('down'));
+    jest.spyOn(records, method).mockRejectedValue(new Error('down'));
     await expect(service.forget('a')).rejects.toMatchObject({
       code: 'LOCK_UNAVAILABLE',
       detail: 'forget(): the record store (memory) failed: down',
