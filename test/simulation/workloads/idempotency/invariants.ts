@@ -59,6 +59,8 @@ const completes = ({ outcome }: Call): boolean => outcome !== 'refusal' && outco
 /** The documented gaps: `maxHold` has ended, the process crashed, or its faults can have outlasted the lease. */
 function isInGap({ world, lockTtl }: History, call: Call): boolean {
   if (revokedAt(call) !== Infinity) return true;
+  // A call reports only its first cause, so a takeover hides the end of its maxHold.
+  if (call.duplicates[0]?.reason === 'takeover' && call.times.ended - call.times.called >= call.maxHold) return true;
   const { faults, timeout } = world.environment;
   const process = world.process(call.process);
   const own = faults.filter((fault) => affectsAll(fault) || world.process(fault.process) === process);
