@@ -19,8 +19,8 @@ import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 export interface RecordStatements {
   /**
    * `@id @key @owner @fingerprint @ttl`. Selects the live row: `owner` (NULL once completed), `fingerprint` and
-   * `response`. If there is none, it may acquire the key and return the new row, with the owner of the lease that it has
-   * `replaced`. If it returns no row, the caller runs {@link take} or retries.
+   * `response`. If there is none, it may acquire the key and return the new row, with the owner of the lease that it
+   * has `replaced`. If it returns no row, the caller runs {@link take} or retries.
    */
   readonly read: Statement;
   /** The same parameters. Inserts a lease, or replaces an expired row. */
