@@ -1,7 +1,7 @@
 // Pins what the released versions keep on a server. Two versions run side by side in every rolling deploy, so a change
 // can give a key two holders. Before you edit an expected value, read "Persisted formats" in CONTRIBUTING.md.
 import { describe, expect, it, jest } from '@jest/globals';
-import { Body, Controller, Post, type ModuleMetadata } from '@nestjs/common';
+import { Body, Controller, Param, Post, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
 import { Etcd3 } from 'etcd3';
@@ -9,6 +9,7 @@ import { Redis } from 'ioredis';
 import { MongoClient } from 'mongodb';
 import mysql from 'mysql2/promise';
 import { promisify } from 'node:util';
+import { deserialize } from 'node:v8';
 import pg from 'pg';
 import request from 'supertest';
 import { fencedKey } from '../../lib/fencing/index.js';
@@ -197,6 +198,28 @@ describe('in every store', () => {
       .set('Idempotency-Key', 'abc')
       .send({ sku: 'tea', amounts: [1, 2] })
       .expect(201, { id: 7 });
+  });
+
+  it('a record has the digests of its request', async () => {
+    @Controller()
+    class Refunds {
+      @Post('tenants/:tenant/orders/:id')
+      @Idempotent('refund:<id>')
+      async refund(@Param('id') id: string) {
+        return id;
+      }
+    }
+    const records = memoryRecords();
+    const imports = [IdempotencyModule.forRoot({ records, scope: () => 'user-1' })];
+    const app = await boot({ imports, controllers: [Refunds] });
+    await request(app.getHttpServer()).post('/tenants/a/orders/7?note=x').send({ amount: 5 }).expect(201);
+    const found = await records.inspect!('<operation>:["refund:*","refund:7"]');
+    const content = Buffer.from((found as { response: string }).response.replace('plain.', ''), 'base64');
+    expect(deserialize(content).origin).toEqual({
+      caller: '07c8abc24d00f9b0598e7c33f0b528cb',
+      content: '15ec46a258a5a3d88f476e681e1237eb',
+      'parameter :tenant': '90bc38d5cbe3090f6525ad89c91f30e7',
+    });
   });
 });
 

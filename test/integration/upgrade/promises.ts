@@ -37,10 +37,10 @@ const wakes =
   };
 
 const replaysResponse =
-  (kind: 'plain' | 'encrypted', path: (id: string) => string): Check =>
+  (kind: 'plain' | 'encrypted', path: (id: string) => string, spell = (id: string) => id): Check =>
   async (first, second, id) => {
     const post = async (instance: Instance) => {
-      const headers = { 'content-type': 'application/json', 'idempotency-key': id };
+      const headers = { 'content-type': 'application/json', 'idempotency-key': spell(id) };
       const request = { method: 'POST', headers, body: JSON.stringify({ sku: '茶' }) };
       const response = await fetch((await instance.url(kind)) + path(id), request);
       return { status: response.status, type: response.headers.get('content-type'), body: await response.text() };
@@ -77,6 +77,12 @@ const growsTokens: Check = async (first, second, id) => {
     last = token;
     await instance.release(id);
   }
+};
+
+const excludesCall: Check = async (first, second, id) => {
+  await first.begin('pay', id);
+  expect(await second.call('pay', id)).toBe('IDEMPOTENCY_CONFLICT');
+  expect(await first.finish(id)).toEqual(isResult);
 };
 
 /** Commits a call of `onceInTransaction()`. A release that does not know the options makes the call without them. */
@@ -147,11 +153,7 @@ export const PROMISES = {
       expect(await second.call('pay', id, 5)).toBe(result);
       expect(await second.call('pay', id, 6)).toBe('IDEMPOTENCY_MISMATCH');
     },
-    'a call in flight excludes another': async (first, second, id) => {
-      await first.begin('pay', id);
-      expect(await second.call('pay', id)).toBe('IDEMPOTENCY_CONFLICT');
-      expect(await first.finish(id)).toEqual(isResult);
-    },
+    'a call in flight excludes another': excludesCall,
     'an exception is replayed': async (first, second, id) => {
       const error = await first.call('refuse', id);
       expect(error).toContain(`ConflictException: ${id}`);
@@ -160,6 +162,22 @@ export const PROMISES = {
     'the response for a header is replayed': replaysResponse('plain', () => '/orders'),
     'the response for a template is replayed': replaysResponse('plain', (id) => `/orders/${id}/refund`),
     'an encrypted response is replayed': replaysResponse('encrypted', () => '/orders'),
+    'the response for a quoted header is replayed': replaysResponse(
+      'encrypted',
+      () => '/orders',
+      (id) => `"${id}"`,
+    ),
+    'the response for a repeated header is replayed': replaysResponse(
+      'plain',
+      () => '/orders',
+      (id) => `${id}, ${id}`,
+    ),
+    'the response for an unsorted query is replayed': replaysResponse('plain', () => '/orders?b=2&a=1'),
+    'the response for a header in upper case is replayed': inUpperCase(replaysResponse('plain', () => '/orders')),
+    'the response for an ID in upper case is replayed': inUpperCase(
+      replaysResponse('plain', (id) => `/orders/${id}/refund`),
+    ),
+    'a call in flight excludes another for an ID in upper case': inUpperCase(excludesCall),
   },
   once: {
     'the result of onceInTransaction() is replayed': replaysOnce,
