@@ -72,9 +72,7 @@ export function documentedCleanUps(dialect: string): string[] {
   const found = examples('sql')
     .filter(({ info }) => info === dialect)
     .flatMap(({ code }) => statements(code))
-    .filter((text) => /^DELETE/m.test(text))
-    // These delete one record, not old rows.
-    .filter((text) => !text.startsWith('DELETE FROM idempotency_record'));
+    .filter((text) => /^DELETE/m.test(text));
   expect(found).not.toEqual([]);
   return found;
 }
