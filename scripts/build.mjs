@@ -16,7 +16,8 @@ const CLI = { name: 'cli', source: 'lib/cli/main.ts' };
  * itself, it would make a chunk for each combination of entry points, and Node's load time grows with every file.
  */
 const CHUNKS = {
-  foundation: /^(utils|core\/(contract|deadline|errors|options|load-package|result-codec|keys\/lock-key))\b/,
+  foundation:
+    /^(utils|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|lock)-key))\b/,
   engine: /^core\/engine\//,
   nest: /^(core\/|nest\/|lock)/,
   stores: /^stores\/common\//,
