@@ -11,6 +11,7 @@ export {
   IdempotencyNotReplayableError,
 } from '../core/errors/index.js';
 export type { ResultCodec } from '../core/result-codec.js';
+export type { IdempotencyScope } from './caller.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
 export { IdempotentReplay } from './route-handler.js';
 export { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule } from './idempotency.module.js';
