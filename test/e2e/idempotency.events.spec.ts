@@ -355,7 +355,7 @@ describe.each(http1Platforms)('the events of routes on %s', (_, { adapter }) => 
     expect([await first, await get('orders/7', 'a'), await get('orders/8', 'a')]).toEqual([200, 200, 422]);
     expect([await get('orders/too-long', 'b'), await get('orders/too-long', 'b')]).toEqual([200, 410]);
     jest.spyOn(records, 'acquire').mockImplementation(down);
-    expect([await get('orders/7', 'c'), await get('orders/without-a-key')]).toEqual([503, 200]);
+    expect([await get('orders/7', 'c'), await get('orders/without-a-key')]).toEqual([503, 400]);
     expect(events).toEqual([
       'conflict',
       'executed',
