@@ -8,7 +8,7 @@ import {
 import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyListeners } from '../common/key-listeners.js';
-import { acquired, EXPIRED_LEASE_RETENTION_MS, recordState, type LiveRecord } from '../common/records.js';
+import { acquired, recordState, type LiveRecord } from '../common/records.js';
 
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
@@ -72,10 +72,10 @@ class MemoryRecords implements RecordStore {
   }
 
   async acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState> {
+    const previous = this.#entries.get(key)?.owner ?? owner;
     this.#sweep();
     const found = this.#live(key);
     if (found && found.owner !== owner) return recordState(found.owner, found.fingerprint, found.response);
-    const previous = this.#entries.get(key)?.owner ?? owner;
     this.#entries.set(key, { owner, fingerprint, response: 'null', expiresAt: this.clock.now() + lockTtl });
     return acquired(previous !== owner);
   }
@@ -137,8 +137,8 @@ class MemoryRecords implements RecordStore {
         this.#unswept = this.#entries.entries();
         return;
       }
-      const [key, { owner, expiresAt }] = next.value;
-      if (expiresAt + (owner === undefined ? 0 : EXPIRED_LEASE_RETENTION_MS) <= now) this.#entries.delete(key);
+      const [key, { expiresAt }] = next.value;
+      if (expiresAt <= now) this.#entries.delete(key);
     }
   }
 }

@@ -94,32 +94,24 @@ describe.each(BACKENDS.filter(({ name }) => hasServer(name)))('on $name', ({ nam
   });
 });
 
-describe('an expired lease is swept after ten minutes', () => {
-  /** The lease `old` has expired eleven minutes ago, and `recent` nine. */
-  async function expectSwept(records: RecordStore): Promise<void> {
+it('the memory store reports the expired lease of another owner', async () => {
+  const clock = manualClock();
+  const records = memoryRecords({ clock });
+  await records.acquire('key', 'stalled', '', 1);
+  await clock.advance(MINUTE);
+  expect(await records.acquire('key', 'next', '', MINUTE)).toEqual(TAKEOVER);
+});
+
+if (hasServer('sqlite'))
+  it('SQLite sweeps an expired lease after ten minutes', async () => {
+    const backend = new SqliteBackend();
+    cleanUps.push(() => backend.stop());
+    const records = await opened(sqliteRecords({ filename: backend.filename }));
+    await records.acquire('old', 'crashed', '', MINUTE);
+    await records.acquire('recent', 'crashed', '', 3 * MINUTE);
+    const database = new Database(backend.filename);
+    database.exec(`UPDATE idempotency_record SET expires_at = expires_at - ${12 * MINUTE}`).close();
     for (const key of ['a', 'b', 'c']) await records.acquire(key, 'other', '', MINUTE);
     expect(await records.acquire('old', 'next', '', MINUTE)).toEqual({ state: 'acquired' });
     expect(await records.acquire('recent', 'next', '', MINUTE)).toEqual(TAKEOVER);
-  }
-
-  it('in memory', async () => {
-    const clock = manualClock();
-    const records = memoryRecords({ clock });
-    await records.acquire('old', 'crashed', '', 1);
-    await records.acquire('recent', 'crashed', '', 2 * MINUTE);
-    await clock.advance(11 * MINUTE);
-    await expectSwept(records);
   });
-
-  if (hasServer('sqlite'))
-    it('on SQLite', async () => {
-      const backend = new SqliteBackend();
-      cleanUps.push(() => backend.stop());
-      const records = await opened(sqliteRecords({ filename: backend.filename }));
-      await records.acquire('old', 'crashed', '', MINUTE);
-      await records.acquire('recent', 'crashed', '', 3 * MINUTE);
-      const database = new Database(backend.filename);
-      database.exec(`UPDATE idempotency_record SET expires_at = expires_at - ${12 * MINUTE}`).close();
-      await expectSwept(records);
-    });
-});
