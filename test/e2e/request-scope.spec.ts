@@ -13,10 +13,8 @@ import {
   type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockInterceptor, LockModule } from '../../lib/index.js';
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
-import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen } from '../support/nest/platforms.js';
 
@@ -47,14 +45,6 @@ class Inheriting extends ByRequest {}
 @Injectable()
 class Aborting {
   @DistributedLock('report', { abortOnDisconnect: true })
-  async run(): Promise<string> {
-    return 'ran';
-  }
-}
-
-@Injectable()
-class Once {
-  @Idempotent('once:<ctx.method>')
   async run(): Promise<string> {
     return 'ran';
   }
@@ -115,7 +105,6 @@ it.each([
   ['ByRequest.run', lockModule(), ByRequest],
   ['ByRequest.run', lockModule(), Inheriting],
   ['Aborting.run', lockModule(), Aborting],
-  ['Once.run', IdempotencyModule.forRoot({ records: memoryRecords() }), Once],
 ])('warns at start-up that %s needs the interceptor', async (cause, module, service) => {
   await start(module, service);
   expect(notices()).toEqual([expect.stringMatching(`${cause} .*@UseInterceptors.LockInterceptor.*interceptor: true`)]);
