@@ -76,7 +76,9 @@ export function withCopy(acquisition: Acquisition, copy: Acquisition): Acquisiti
       const writes = [acquisition.prepare(outcome), copy.prepare(outcome)];
       return async () => (await Promise.all(writes.map((write) => write())))[0];
     },
-    release: async () => void (await Promise.all([acquisition.release(), copy.release()])),
+    release: async () => {
+      await Promise.all([acquisition.release(), copy.release()]);
+    },
   };
 }
 

@@ -73,6 +73,9 @@ const Authenticated = UseGuards({
 });
 const CurrentUser = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(0).user);
 
+type Fields = Record<string, string>;
+type State = Record<'user' | 'session' | 'params', Fields> & { site?: string };
+
 interface Sent {
   readonly path?: string;
   readonly state?: object;
@@ -131,7 +134,7 @@ class Refunds {
   }
 
   @Post('request/:id')
-  @Idempotent(({ user, params }: any) => lockKey`${user.accountId}:${params.id}`, { name: 'request' })
+  @Idempotent(({ user, params }: State) => lockKey`${user.accountId!}:${params.id!}`, { name: 'request' })
   byRequest(@Req() _request: object) {
     return run();
   }
@@ -161,7 +164,7 @@ class Refunds {
   }
 
   @Post('team/:id')
-  @Idempotent('team:<id>', { scope: (request: any) => request.session.team })
+  @Idempotent('team:<id>', { scope: (request: State) => request.session.team })
   ofTeam(@Param('id') id: string) {
     return id && run();
   }
@@ -173,13 +176,15 @@ class Refunds {
   }
 
   @Post('typo')
-  @Idempotent('typo:<event.id>', { fingerprint: (event: any) => event.ammount })
+  @Idempotent('typo:<event.id>', { fingerprint: (event: Fields) => event.ammount })
   typo(@Body() event: object) {
     return event && run();
   }
 
   @Post('header')
-  @Idempotent(header('Idempotency-Key', { scope: (request: any) => request.user.id }), { fingerprint: () => undefined })
+  @Idempotent(header('Idempotency-Key', { scope: (request: State) => request.user.id }), {
+    fingerprint: () => undefined,
+  })
   byHeader() {
     return run();
   }
@@ -337,7 +342,10 @@ it('reads a user whose ID and tenant are getters, as in a model of Mongoose', as
   let tenant = new ObjectId();
   const user = Object.create(Object.defineProperties({}, { _id: { get: () => id }, tenantId: { get: () => tenant } }));
   const app = (await compile({ controllers: [Refunds] })).createNestApplication();
-  app.use((request: object, _: unknown, next: () => void) => (Object.assign(request, { user }), next()));
+  app.use((request: object, _: unknown, next: () => void) => {
+    Object.assign(request, { user });
+    next();
+  });
   const send = await serve(app);
   const statuses = [await send({ path: '/orders/7' }), await send({ path: '/orders/7' })].map(({ status }) => status);
   tenant = new ObjectId();
@@ -345,7 +353,7 @@ it('reads a user whose ID and tenant are getters, as in a model of Mongoose', as
 });
 
 describe("the module's scope", () => {
-  const scope = ({ site, session, user }: any) => (site ? `${site}:${user.id}` : session?.userId);
+  const scope = ({ site, session, user }: State) => (site ? `${site}:${user.id}` : session?.userId);
   const session = (userId: string, user?: object): Sent => ({ state: { session: { userId }, user } });
   const onSite = (site: string, id: string): Sent => ({ state: { site, user: { id, householdId: 'h' } } });
 
@@ -369,7 +377,7 @@ describe("the module's scope", () => {
   );
 
   it('refuses a request for which it returns an object', async () => {
-    const { send } = await start(undefined, { scope: (request: any) => request.user });
+    const { send } = await start(undefined, { scope: (request: { user: never }) => request.user });
     expect(await send({ path: '/orders/7', ...ALICE })).toMatchObject({ status: 400 });
     expect(runs).toBe(0);
   });
@@ -439,7 +447,7 @@ it.each(['socket', 'plain', 'custom'])(
     const SocketUser = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(0).data.user);
     @WebSocketGateway()
     class Gateway {
-      handleConnection(client: any) {
+      handleConnection(client: { data: { user?: object }; handshake: { auth: Fields } }) {
         client.data.user = { id: client.handshake.auth.name };
       }
 
@@ -505,7 +513,7 @@ it('a microservice compares the payload of a request, but not that of an event',
     }
   }
   const transport = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
-  const module = await compile({ controllers: [Payments] }, { scope: (request: any) => request.session.userId });
+  const module = await compile({ controllers: [Payments] }, { scope: (request: State) => request.session.userId });
   const app = module.createNestMicroservice({ ...transport, logger: log });
   const events = watchEvents(app.get(IdempotencyService));
   await app.listen();
@@ -515,7 +523,8 @@ it('a microservice compares the payload of a request, but not that of an event',
     () => app.close(),
   );
   for (const pattern of ['pay', 'fields']) {
-    const pay = (order: object) => lastValueFrom(client.send(pattern, { id: 7, ...order })).catch(({ code }) => code);
+    const pay = (order: object) =>
+      lastValueFrom(client.send(pattern, { id: 7, ...order })).catch((error: unknown) => (error as Fields).code);
     const results = [await pay({ amount: 1 }), await pay({ amount: 2 }), await pay({ amount: 1, timestamp: 2 })];
     expect(results).toEqual([runs, 'IDEMPOTENCY_MISMATCH', runs]);
   }
@@ -539,14 +548,14 @@ describe('a service', () => {
   const records = memoryRecords();
 
   it('does not run with a fingerprint that is undefined', async () => {
-    const payments = await provide('typo:<order.id>', { fingerprint: (order: any) => order.ammount });
+    const payments = await provide('typo:<order.id>', { fingerprint: (order: Fields) => order.ammount });
     await expect(payments.pay({ id: 7, amount: 1 })).rejects.toThrow('fingerprint returned undefined');
     expect(runs).toBe(0);
   });
 
   it('keeps its records when it gets a fingerprint of null', async () => {
     await (await provide('pay:<order.id>')).pay({ id: 7, amount: 1 });
-    const payments = await provide('pay:<order.id>', { fingerprint: (order: any) => order.coupon ?? null });
+    const payments = await provide('pay:<order.id>', { fingerprint: (order: Fields) => order.coupon ?? null });
     expect([await payments.pay({ id: 7, amount: 1 }), runs]).toEqual([1, 0]);
   });
 
