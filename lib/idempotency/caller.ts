@@ -34,8 +34,10 @@ export function checkScope(owner: unknown, callSite: string): string {
 
 /** The usual names of a user's ID, by preference. */
 const ID_NAMES = ['id', '_id', 'sub', 'userId', 'user_id', 'uid', 'uuid', 'oid', 'email', 'username', 'slug'];
-/** The properties of a user that change with a new token or session. */
-const VOLATILE = /^(iat|exp|nbf|jti|sid|nonce|auth_time)$|[Tt]oken|[Ss]ession|jwt|[Ee]xpir|At$|_at$/;
+/** The claims of a JWT that change when it is refreshed. */
+export const TOKEN_CLAIM = /^(iat|exp|nbf|jti|sid|nonce|auth_time)$/;
+/** Other properties of a user that change with a new token or session. */
+const VOLATILE = /[Tt]oken|[Ss]ession|jwt|[Ee]xpir|At$|_at$/;
 
 const TENANTS = ['tenant', 'org', 'organization', 'organisation', 'account', 'workspace', 'company', 'merchant'];
 /** Matches the names of what a user acts for, such as `org`, `activeTenantId` and `x-account-id`. */
@@ -80,7 +82,7 @@ function idOf(value: unknown): string | undefined {
 /** Takes all that is stable in a user without a usual ID, because an unknown user must not pass for another. */
 function unusualIdOf(user: unknown): string | undefined {
   if (!isObject(user)) return undefined;
-  const names = Object.keys(user).filter((name) => !VOLATILE.test(name));
+  const names = Object.keys(user).filter((name) => !TOKEN_CLAIM.test(name) && !VOLATILE.test(name));
   const ids = names.sort().flatMap((name) => idOf(user[name]) ?? []);
   return ids.length === 0 ? undefined : ids.join();
 }

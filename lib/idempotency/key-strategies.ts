@@ -13,7 +13,7 @@ import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js'
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
-import { callerDigest, contentDigest, isWebhook, targetOrigin, tenantOrigin } from './origin.js';
+import { contentDigest, requestOrigin, tenantOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 
@@ -53,15 +53,16 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
   const originOf = async ({ runtime }: MethodCall, incoming: Incoming, key: string, payload: unknown) => {
     const values = keyValues.get(incoming.parameters) ?? valuesOf(source, info, incoming.parameters);
     keyValues.set(incoming.parameters, values);
-    const scope = settings.scope ?? (incoming.transport === 'rpc' ? undefined : runtime.settings.scope);
-    const comparesContent = fingerprint ? payload === undefined : !isWebhook(incoming, values);
+    const { content, ...others } = await requestOrigin(incoming, {
+      key,
+      values,
+      scope: settings.scope,
+      scopeOfModule: runtime.settings.scope,
+      comparesContent: fingerprint && payload === undefined,
+      callSite,
+    });
     // Methods that share their records can have requests of different forms.
-    const content = shared ? `content for ${callSite}` : 'content';
-    return {
-      caller: scope === 'global' ? undefined : await callerDigest(incoming, { key, values }, scope, callSite),
-      ...targetOrigin(incoming, values),
-      [content]: comparesContent ? await contentDigest(incoming, values) : undefined,
-    };
+    return { ...others, [shared ? `content for ${callSite}` : 'content']: content };
   };
 
   const identify: Identify = async (call) => {

@@ -3,7 +3,7 @@ import { fingerprintOf } from '../core/fingerprint.js';
 import { canonicalKey } from '../core/keys/index.js';
 import { isObject } from '../core/options/index.js';
 import { hostParameters } from '../nest/nest-internals.js';
-import { checkScope, TENANT_NAME, visibleCaller, type IdempotencyScope } from './caller.js';
+import { checkScope, TENANT_NAME, TOKEN_CLAIM, visibleCaller, type IdempotencyScope } from './caller.js';
 import type { Incoming } from './incoming.js';
 import { isFromClient, type KeyValue } from './key-values.js';
 import { uploadsOf, type HttpRequest } from './request-content.js';
@@ -16,6 +16,8 @@ export type Origin = Readonly<Record<string, string | undefined>>;
 
 /** The fields of a body or a query that describe one attempt, rather than what is asked for. */
 const ATTEMPT_FIELD = /^(timestamp|ts|sent_?at|nonce|sign|signature|attempts?|(trace|correlation)_?id)$/i;
+/** The fields that change with a refreshed token. Without a user, only they tell two callers apart. */
+const TOKEN_FIELD = /^(access_?token|jwt|authorization|authentication)$/i;
 /** The names of the ID of a webhook's event, such as `body.id`, `event_id` and `notice.number`. */
 const EVENT_ID = /(^|\.)(uu)?id$|event|message|noti[fc]|deliver|webhook|callback/i;
 const CREDENTIALS = ['authorization', 'cookie', 'x-api-key'];
@@ -39,33 +41,57 @@ export function tenantOrigin(incoming: Incoming): Origin {
   return { tenant: digestOf(callerOf(incoming).tenants) };
 }
 
+interface Comparison {
+  readonly key: string;
+  readonly values: readonly KeyValue[];
+  /** The `scope` of the decorator. */
+  readonly scope: IdempotencyScope | 'global' | undefined;
+  readonly scopeOfModule: IdempotencyScope | undefined;
+  /** Default: unless the request is a webhook. */
+  readonly comparesContent: boolean | undefined;
+  readonly callSite: string;
+}
+
 /**
- * Returns the digest of the caller's identity. If the key names an account of the caller, its members have the same.
+ * The origin under a template or a key function.
  *
  * @throws LockKeyError if `scope` returns something other than an identity
  */
-export async function callerDigest(
+export async function requestOrigin(incoming: Incoming, comparison: Comparison): Promise<Origin> {
+  const { values, comparesContent } = comparison;
+  const { identity, isAnonymous } = await identify(incoming, comparison);
+  const hasContent = comparesContent ?? !isWebhook(incoming, values, isAnonymous);
+  return {
+    caller: digestOf(identity),
+    ...targetOrigin(incoming, values),
+    content: hasContent ? await contentDigest(incoming, values) : undefined,
+  };
+}
+
+/** If the key names an account of the caller, its members have the same identity. It is absent if any will do. */
+async function identify(
   incoming: Incoming,
-  { key, values }: { readonly key: string; readonly values: readonly KeyValue[] },
-  scope: IdempotencyScope | undefined,
-  callSite: string,
-): Promise<string | undefined> {
+  { key, values, scope: own, scopeOfModule, callSite }: Comparison,
+): Promise<{ readonly identity?: unknown; readonly isAnonymous: boolean }> {
   const request = incoming.request as Partial<HttpRequest> | undefined;
-  if (request === undefined) return undefined;
   const { user, tenants } = callerOf(incoming);
+  const isAnonymous = user === undefined;
+  if (request === undefined || own === 'global') return { isAnonymous };
   const namesAccount = values.some((value) =>
     isFromClient(value)
       ? TENANT_NAME.test(value.text) && tenants.some((id) => key.includes(id))
-      : TENANT_NAME.test(value.text) || (user !== undefined && /(^|\.)(user|auth)\./.test(value.text)),
+      : TENANT_NAME.test(value.text) || (!isAnonymous && /(^|\.)(user|auth)\./.test(value.text)),
   );
+  // That of the module is written for HTTP requests and sockets.
+  const scope = own ?? (incoming.transport === 'rpc' ? undefined : scopeOfModule);
   const scoped = (await scope?.(request as never)) ?? undefined;
   if (scoped !== undefined) {
-    const parts = checkScope(scoped, callSite);
-    return digestOf([namesAccount ? withoutUser(parts, user) : parts]);
+    const id = checkScope(scoped, callSite);
+    return { identity: [namesAccount && own === undefined ? withoutUser(id, user) : id], isAnonymous: false };
   }
   // A scope with a typo returns nothing for everybody, who must not count as one caller then.
-  const credentials = scope && user === undefined ? CREDENTIALS.flatMap((name) => request.headers?.[name] ?? []) : [];
-  return digestOf([...(namesAccount ? [] : [user, ...credentials]), ...tenants]);
+  const credentials = scope && isAnonymous ? CREDENTIALS.flatMap((name) => request.headers?.[name] ?? []) : [];
+  return { identity: [...(namesAccount ? [] : [user, ...credentials]), ...tenants], isAnonymous };
 }
 
 /** Removes the user's ID from an identity such as `acme:7`. Without that ID, no part is known to be the tenant's. */
@@ -74,7 +100,7 @@ function withoutUser(identity: string, user: string | undefined): string {
 }
 
 /** Returns the parameters of a route's path and host, except those in the key, whose spelling a pipe may change. */
-export function targetOrigin({ transport, context }: Incoming, values: readonly KeyValue[]): Origin {
+function targetOrigin({ transport, context }: Incoming, values: readonly KeyValue[]): Origin {
   if (transport !== 'http' || context === undefined) return {};
   const { params } = context.getArgByIndex<HttpRequest>(0);
   const parts = Object.entries({ ...params }).flatMap(([name, value]): [string, string][] =>
@@ -89,20 +115,25 @@ export function targetOrigin({ transport, context }: Incoming, values: readonly 
  * Whether the key is the ID of a webhook's event. That identifies the content, any field of which can differ in a
  * redelivery. A user's request with such a key is rather an action on a resource, as in `pay:<order.id>`.
  */
-export function isWebhook(incoming: Incoming, values: readonly KeyValue[]): boolean {
+function isWebhook({ transport }: Incoming, values: readonly KeyValue[], isAnonymous: boolean): boolean {
   const names = values.flatMap((value) =>
     value.source === undefined || (isFromClient(value) && value.source[0] !== 'params') ? value.text : [],
   );
-  if (incoming.transport !== 'http' || !names.some((name) => EVENT_ID.test(name))) return false;
-  return names.includes('event.id') || callerOf(incoming).user === undefined;
+  return transport === 'http' && names.some((name) => (isAnonymous ? EVENT_ID.test(name) : name === 'event.id'));
 }
 
 /** Returns the digest of what a request asks for, or `undefined` if that is not data, such as a stream. */
 export async function contentDigest(incoming: Incoming, values: readonly KeyValue[]): Promise<string | undefined> {
+  const hasUser = callerOf(incoming).user !== undefined;
   const significant = (part: 'body' | 'query', data: unknown): unknown => {
     if (!isObject(data) || Array.isArray(data) || ArrayBuffer.isView(data)) return data ?? {};
-    const isInKey = (name: string): boolean => values.some(({ source }) => source?.join() === `${part},${name}`);
-    return Object.fromEntries(Object.entries(data).filter(([name]) => !ATTEMPT_FIELD.test(name) && !isInKey(name)));
+    // A message often has its user as a field.
+    const { user } = data;
+    const isOmitted = (name: string): boolean =>
+      ATTEMPT_FIELD.test(name) ||
+      (TOKEN_FIELD.test(name) && (hasUser || isObject(user))) ||
+      values.some(({ source }) => source?.join() === `${part},${name}`);
+    return omit(isObject(user) ? { ...data, user: omit(user, (name) => TOKEN_CLAIM.test(name)) } : data, isOmitted);
   };
   const body = significant('body', incoming.body);
   if (incoming.transport !== 'http') return lenientDigest(body);
@@ -110,6 +141,10 @@ export async function contentDigest(incoming: Incoming, values: readonly KeyValu
   // A pipe may have moved the file of an upload.
   const uploads = await uploadsOf(request).catch(() => 'unavailable');
   return lenientDigest([significant('query', request.query), body, uploads]);
+}
+
+function omit(data: object, isOmitted: (name: string) => boolean): object {
+  return Object.fromEntries(Object.entries(data).filter(([name]) => !isOmitted(name)));
 }
 
 function lenientDigest(data: unknown): string | undefined {

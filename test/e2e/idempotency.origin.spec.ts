@@ -169,6 +169,12 @@ class Refunds {
     return id && run();
   }
 
+  @Post('both/:id')
+  @Idempotent('both:<ctx.org>:<id>', { scope: (request: State) => request.session.team })
+  ofTeamInAccount(@Param('id') id: string) {
+    return id && run();
+  }
+
   @Post('any-content/:id')
   @Idempotent('any-content:<id>', { fingerprint: () => null })
   anyContent(@Param('id') id: string) {
@@ -219,6 +225,8 @@ const OTHER_REQUESTS: Pair[] = [
   ['an outsider who names the account in the path', '/accounts/a1/7', member('alice'), member('eve', 'a')],
   ['users who are not known as members', '/accounts/a1/7', ALICE, BOB],
   ['another amount', '/orders/7', { body: { amount: 1 } }, { body: { amount: 2 } }],
+  ['another forwarded user', '/orders/7', { body: { user: { sub: 1 } } }, { body: { user: { sub: 2 } } }],
+  ['another token, if only that tells the caller', '/orders/7', { body: { jwt: 'a' } }, { body: { jwt: 'b' } }],
   ['no amount', '/orders/7', { body: { amount: 1 } }, {}],
   ['another query', '/orders/7?amount=1', {}, { path: '/orders/7?amount=2' }],
   ['another amount beside the key', '/body', { body: { orderId: 7, amount: 1 } }, { body: { orderId: 7, amount: 2 } }],
@@ -255,6 +263,13 @@ const REPEATS: Pair[] = [
     '/orders/7',
     as({ id: 1, email: 'a', balance: 0 }),
     as({ id: 1, email: 'b', balance: 9 }),
+  ],
+  ['a new token in the query', '/orders/7?access_token=a', ALICE, { ...ALICE, path: '/orders/7?access_token=b' }],
+  [
+    'a forwarded user with a new token',
+    '/orders/7',
+    { body: { user: { sub: 1, iat: 1 }, jwt: 'a' } },
+    { body: { user: { sub: 1, iat: 2 }, jwt: 'b' } },
   ],
   ['new credentials', '/orders/7', { headers: { authorization: 'a' } }, { headers: { authorization: 'b' } }],
   ['another spelling that a pipe parses', '/orders/7', {}, { path: '/orders/007' }],
@@ -369,6 +384,20 @@ describe("the module's scope", () => {
       '/orders/7',
       { headers: { cookie: 'a' } },
       { headers: { cookie: 'b' } },
+      422,
+    ],
+    [
+      'tells a user from a webhook',
+      '/own-id',
+      { ...session('alice'), body: { id: 1, amount: 1 } },
+      { ...session('alice'), body: { id: 1 } },
+      422,
+    ],
+    [
+      'yields to that of a route whose key names an account',
+      '/both/7',
+      { state: { org: 1, session: { team: 1 } } },
+      { state: { org: 1, session: { team: 2 } } },
       422,
     ],
     ['does not apply to a public result', '/public/7', session('alice'), session('bob'), 201],
