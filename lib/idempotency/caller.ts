@@ -4,10 +4,11 @@ import { checkLength, refuseUnsafeInteger } from '../core/keys/index.js';
 import { isObject, rules } from '../core/options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
 import { show } from '../utils/show.js';
+import type { HttpRequest } from './request-content.js';
 
 /**
- * Returns the identity of a request's caller, such as the ID of its user, or `undefined` if it has none. It receives
- * what `<ctx.…>` reads: the request of Express or Fastify, or the client of a gateway. If it throws, the request fails.
+ * Returns the identity of a request's caller, such as the ID of its user, or `undefined` if it has none. If it throws,
+ * the request fails.
  */
 export type IdempotencyScope = (request: never) => string | number | undefined | Promise<string | number | undefined>;
 
@@ -39,16 +40,22 @@ export const TOKEN_CLAIM = /^(iat|exp|nbf|jti|sid|nonce|auth_time)$/;
 /** Other properties of a user that change with a new token or session. */
 const VOLATILE = /[Tt]oken|[Ss]ession|jwt|[Ee]xpir|At$|_at$/;
 
+const SESSION_COOKIE = /^[^=]*(sid|sess|auth|token|jwt)/i;
+
 const TENANTS = ['tenant', 'org', 'organization', 'organisation', 'account', 'workspace', 'company', 'merchant'];
 /** Matches the names of what a user acts for, such as `org`, `activeTenantId` and `x-account-id`. */
 export const TENANT_NAME = new RegExp(`(${TENANTS.join('|')})([-_.]?id)?$`, 'i');
 /** A model of an ORM has getters, which are not its own properties. */
 const TENANT_GETTERS = TENANTS.map((name) => `${name}Id`);
 
-interface VisibleCaller {
+/** The name and the ID of an account, an organization or a tenant. */
+type Tenant = readonly [name: string, id: string];
+
+export interface VisibleCaller {
   readonly user: string | undefined;
-  /** The IDs of the accounts, organizations and tenants that the request is made for. */
-  readonly tenants: readonly string[];
+  readonly tenantsOfUser: readonly Tenant[];
+  /** The IDs of the tenants that the request or its headers name. */
+  readonly tenantsOfRequest: readonly string[];
 }
 
 /** @param sources the object that `<ctx.…>` reads, and any others on which a guard may have left the user */
@@ -58,16 +65,29 @@ export function visibleCaller(...sources: unknown[]): VisibleCaller {
   const wrapped = ['raw', 'data', 'handshake', 'request'].map((name) => request[name]);
   const holders = [...sources, ...wrapped].filter(isObject);
   const user = holders.find((holder) => holder['user'])?.['user'] ?? request['auth'];
-  const tenants = [
-    ...(isObject(user) ? tenantsOf(user, TENANT_GETTERS) : []),
-    ...[...holders, request['headers']].filter(isObject).flatMap((holder) => tenantsOf(holder)),
-  ];
-  return { user: idOf(user) ?? unusualIdOf(user), tenants };
+  const ofRequest = [...holders, request['headers']].filter(isObject).flatMap((holder) => tenantsOf(holder));
+  return {
+    user: idOf(user) ?? unusualIdOf(user),
+    tenantsOfUser: isObject(user) ? tenantsOf(user, TENANT_GETTERS) : [],
+    tenantsOfRequest: ofRequest.map(([, id]) => id),
+  };
 }
 
-function tenantsOf(owner: Readonly<Record<string, unknown>>, getters: readonly string[] = []): string[] {
+/** Returns the credentials in the headers of a request. Cookies such as those of analytics change at any time. */
+export function credentialsOf(request: unknown): unknown[] {
+  const { authorization, cookie, 'x-api-key': apiKey } = (request as Partial<HttpRequest> | undefined)?.headers ?? {};
+  const cookies = String(cookie ?? '')
+    .split(/; */)
+    .filter((each) => SESSION_COOKIE.test(each));
+  return [authorization, apiKey, ...cookies].filter(Boolean);
+}
+
+function tenantsOf(owner: Readonly<Record<string, unknown>>, getters: readonly string[] = []): Tenant[] {
   const names = new Set([...getters, ...Object.keys(owner).filter((name) => TENANT_NAME.test(name))]);
-  return [...names].sort().flatMap((name) => idOf(owner[name]) ?? []);
+  return [...names].sort().flatMap((name): Tenant[] => {
+    const id = idOf(owner[name]);
+    return id === undefined ? [] : [[name, id]];
+  });
 }
 
 function idOf(value: unknown): string | undefined {

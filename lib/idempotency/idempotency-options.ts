@@ -109,9 +109,9 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /**
-   * A function that returns the identity of a request's caller. A recorded response is replayed only to the same
-   * caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or a
-   * subdomain. Default: the ID of `request.user`, with its tenant, organization or account.
+   * A function of the HTTP request that returns the identity of its caller. A recorded response is replayed only to the
+   * same caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or
+   * a subdomain. Default: the ID of `request.user`.
    */
   readonly scope?: IdempotencyScope;
   /**

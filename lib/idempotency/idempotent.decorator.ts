@@ -36,8 +36,9 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly shared?: boolean;
   /**
-   * Who may receive the result of a handler: the callers for whom this function returns the same identity, or with
-   * `'global'` everybody. Any other caller receives status 422. Default: the `scope` of the module.
+   * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same identity,
+   * or with `'global'` everybody who has the key. Any other caller receives status 422. Default: the `scope` of the
+   * module, with the caller's tenants.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**

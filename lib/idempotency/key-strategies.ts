@@ -13,7 +13,7 @@ import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js'
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
-import { contentDigest, requestOrigin, tenantOrigin } from './origin.js';
+import { contentDigest, headerOrigin, requestOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 
@@ -85,9 +85,9 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
       operation: name,
       declaredOperation: operation.name.text,
       key,
-      fingerprint: fingerprintOf(payload, callSite),
-      // The calls that had no fingerprint before it became null are the same calls.
-      equivalent: payload === null ? fingerprintOf(undefined, callSite) : undefined,
+      // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 has stored its digest.
+      fingerprint: fingerprintOf(payload ?? undefined, callSite),
+      equivalent: payload === null ? fingerprintOf(null, callSite) : undefined,
       origin: incoming && (await readInput(call, callSite, () => originOf(call, incoming, key, payload))),
     };
   };
@@ -101,7 +101,6 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
       callSite,
       'name and shared do not apply to a header() key, which belongs to its route. Remove them',
     );
-  if (settings.scope !== undefined) throw optionError(callSite, 'scope is an option of header(). Move it there');
   const identify: Identify = async (call) => {
     const { self, args, runtime, request, incoming } = call;
     if (request === undefined || incoming === undefined) {
@@ -125,7 +124,9 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
       sentKey: read.sentKey,
       ...(fingerprint ? digests() : await readInput(call, callSite, digests, unsupportedContentFor)),
       origin: {
-        ...(scope !== 'global' && tenantOrigin(incoming)),
+        ...(await readInput(call, callSite, () =>
+          headerOrigin(incoming, settings.scope ?? (scope === 'global' ? scope : undefined), callSite),
+        )),
         content: payload === undefined ? await contentDigest(incoming, []) : undefined,
       },
     };

@@ -1,9 +1,18 @@
 // A key such as 'refund:<orderId>' does not say who has sent a request, or what else it asks for. Its origin does.
 import { fingerprintOf } from '../core/fingerprint.js';
 import { canonicalKey } from '../core/keys/index.js';
+import { property } from '../core/keys/parameters.js';
 import { isObject } from '../core/options/index.js';
 import { hostParameters } from '../nest/nest-internals.js';
-import { checkScope, TENANT_NAME, TOKEN_CLAIM, visibleCaller, type IdempotencyScope } from './caller.js';
+import {
+  checkScope,
+  credentialsOf,
+  TENANT_NAME,
+  TOKEN_CLAIM,
+  visibleCaller,
+  type IdempotencyScope,
+  type VisibleCaller,
+} from './caller.js';
 import type { Incoming } from './incoming.js';
 import { isFromClient, type KeyValue } from './key-values.js';
 import { uploadsOf, type HttpRequest } from './request-content.js';
@@ -15,12 +24,12 @@ import { uploadsOf, type HttpRequest } from './request-content.js';
 export type Origin = Readonly<Record<string, string | undefined>>;
 
 /** The fields of a body or a query that describe one attempt, rather than what is asked for. */
-const ATTEMPT_FIELD = /^(timestamp|ts|sent_?at|nonce|sign|signature|attempts?|(trace|correlation)_?id)$/i;
+const ATTEMPT_FIELD =
+  /^(timestamp|ts|sent_?at|nonce|sign|signature|attempts?|(trace|correlation)_?id|notify_time|pending_webhooks)$/i;
 /** The fields that change with a refreshed token. Without a user, only they tell two callers apart. */
 const TOKEN_FIELD = /^(access_?token|jwt|authorization|authentication)$/i;
 /** The names of the ID of a webhook's event, such as `body.id`, `event_id` and `notice.number`. */
 const EVENT_ID = /(^|\.)(uu)?id$|event|message|noti[fc]|deliver|webhook|callback/i;
-const CREDENTIALS = ['authorization', 'cookie', 'x-api-key'];
 
 /** Half of the digest is stored, which is as hard to guess as an owner token. */
 const digestOf = (data: unknown): string => fingerprintOf(data, 'the request').slice(0, 32);
@@ -29,16 +38,6 @@ const digestOf = (data: unknown): string => fingerprintOf(data, 'the request').s
 export function differenceOf(origin: Origin, stored: unknown): string | undefined {
   if (!isObject(stored)) return undefined;
   return Object.keys(origin).find((name) => origin[name] && stored[name] && origin[name] !== stored[name]);
-}
-
-/** Returns the caller as far as the request shows it. */
-function callerOf({ transport, context, request }: Incoming): ReturnType<typeof visibleCaller> {
-  return visibleCaller(request, transport === 'graphql' && context?.getArgByIndex(2));
-}
-
-/** The origin under a `header()` key, whose scope may be a user who can switch between tenants. */
-export function tenantOrigin(incoming: Incoming): Origin {
-  return { tenant: digestOf(callerOf(incoming).tenants) };
 }
 
 interface Comparison {
@@ -55,43 +54,68 @@ interface Comparison {
 /**
  * The origin under a template or a key function.
  *
- * @throws LockKeyError if `scope` returns something other than an identity
+ * @throws LockKeyError if a scope returns something other than an identity
  */
 export async function requestOrigin(incoming: Incoming, comparison: Comparison): Promise<Origin> {
-  const { values, comparesContent } = comparison;
-  const { identity, isAnonymous } = await identify(incoming, comparison);
-  const hasContent = comparesContent ?? !isWebhook(incoming, values, isAnonymous);
+  const { values, scope, scopeOfModule, comparesContent, callSite } = comparison;
+  const { transport, request } = incoming;
+  const caller = callerOf(incoming);
+  // The module's scope reads an HTTP request, which for a socket is that of its handshake.
+  const httpRequest = transport === 'ws' ? property(request, 'request') : transport === 'rpc' ? undefined : request;
+  const scoped = await (scope === undefined
+    ? readScope(scopeOfModule, httpRequest, callSite)
+    : readScope(scope, request, callSite));
+  const isAnonymous = scoped === undefined && caller.user === undefined;
+  const isWebhook = transport === 'http' && readsEventId(values, isAnonymous);
+  const identify = (): Origin => {
+    if (request === undefined || scope === 'global') return {};
+    if (scope !== undefined && scoped !== undefined) return { caller: digestOf([scoped]) };
+    // A scope with a typo returns nothing for everybody, who must not count as one caller then.
+    const credentials = isAnonymous && !isWebhook && (scope ?? scopeOfModule) ? credentialsOf(request) : [];
+    if (!namesAccount(comparison, caller)) return callerOrigin([scoped ?? caller.user, ...credentials], caller);
+    return { caller: digestOf([scoped && withoutUser(scoped, caller.user), ...tenantIdsOf(caller)]) };
+  };
   return {
-    caller: digestOf(identity),
+    ...identify(),
     ...targetOrigin(incoming, values),
-    content: hasContent ? await contentDigest(incoming, values) : undefined,
+    content: (comparesContent ?? !isWebhook) ? await contentDigest(incoming, values) : undefined,
   };
 }
 
-/** If the key names an account of the caller, its members have the same identity. It is absent if any will do. */
-async function identify(
-  incoming: Incoming,
-  { key, values, scope: own, scopeOfModule, callSite }: Comparison,
-): Promise<{ readonly identity?: unknown; readonly isAnonymous: boolean }> {
-  const request = incoming.request as Partial<HttpRequest> | undefined;
-  const { user, tenants } = callerOf(incoming);
-  const isAnonymous = user === undefined;
-  if (request === undefined || own === 'global') return { isAnonymous };
-  const namesAccount = values.some((value) =>
+/** The origin under a `header()` key. Its scope may be a user who can switch between tenants. */
+export async function headerOrigin(incoming: Incoming, scope: Comparison['scope'], callSite: string): Promise<Origin> {
+  if (scope === 'global') return {};
+  const scoped = await readScope(scope, incoming.request, callSite);
+  return scoped === undefined ? callerOrigin([], callerOf(incoming)) : { caller: digestOf([scoped]) };
+}
+
+function callerOf({ transport, context, request }: Incoming): VisibleCaller {
+  return visibleCaller(request, transport === 'graphql' && context?.getArgByIndex(2));
+}
+
+async function readScope(scope: Comparison['scope'], request: unknown, callSite: string): Promise<string | undefined> {
+  const scoped = typeof scope === 'function' && request !== undefined ? await scope(request as never) : undefined;
+  return (scoped ?? undefined) === undefined ? undefined : checkScope(scoped, callSite);
+}
+
+/** Each tenant of the user is a part of its own, because the first call may have created it. */
+function callerOrigin(identity: readonly unknown[], { tenantsOfUser, tenantsOfRequest }: VisibleCaller): Origin {
+  const parts = tenantsOfUser.map(([name, id]): [string, string] => [`user.${name}`, digestOf(id)]);
+  return { caller: digestOf([...identity, ...tenantsOfRequest]), ...Object.fromEntries(parts) };
+}
+
+const tenantIdsOf = ({ tenantsOfUser, tenantsOfRequest }: VisibleCaller): string[] => [
+  ...tenantsOfUser.map(([, id]) => id),
+  ...tenantsOfRequest,
+];
+
+/** Whether the key names an account of the caller, whose members then share the result. */
+function namesAccount({ key, values }: Comparison, caller: VisibleCaller): boolean {
+  return values.some((value) =>
     isFromClient(value)
-      ? TENANT_NAME.test(value.text) && tenants.some((id) => key.includes(id))
-      : TENANT_NAME.test(value.text) || (!isAnonymous && /(^|\.)(user|auth)\./.test(value.text)),
+      ? TENANT_NAME.test(value.text) && tenantIdsOf(caller).some((id) => key.includes(id))
+      : TENANT_NAME.test(value.text) || (caller.user !== undefined && /(^|\.)(user|auth)\./.test(value.text)),
   );
-  // That of the module is written for HTTP requests and sockets.
-  const scope = own ?? (incoming.transport === 'rpc' ? undefined : scopeOfModule);
-  const scoped = (await scope?.(request as never)) ?? undefined;
-  if (scoped !== undefined) {
-    const id = checkScope(scoped, callSite);
-    return { identity: [namesAccount && own === undefined ? withoutUser(id, user) : id], isAnonymous: false };
-  }
-  // A scope with a typo returns nothing for everybody, who must not count as one caller then.
-  const credentials = scope && isAnonymous ? CREDENTIALS.flatMap((name) => request.headers?.[name] ?? []) : [];
-  return { identity: [...(namesAccount ? [] : [user, ...credentials]), ...tenants], isAnonymous };
 }
 
 /** Removes the user's ID from an identity such as `acme:7`. Without that ID, no part is known to be the tenant's. */
@@ -115,11 +139,11 @@ function targetOrigin({ transport, context }: Incoming, values: readonly KeyValu
  * Whether the key is the ID of a webhook's event. That identifies the content, any field of which can differ in a
  * redelivery. A user's request with such a key is rather an action on a resource, as in `pay:<order.id>`.
  */
-function isWebhook({ transport }: Incoming, values: readonly KeyValue[], isAnonymous: boolean): boolean {
+function readsEventId(values: readonly KeyValue[], isAnonymous: boolean): boolean {
   const names = values.flatMap((value) =>
     value.source === undefined || (isFromClient(value) && value.source[0] !== 'params') ? value.text : [],
   );
-  return transport === 'http' && names.some((name) => (isAnonymous ? EVENT_ID.test(name) : name === 'event.id'));
+  return names.some((name) => (isAnonymous ? EVENT_ID.test(name) : name === 'event.id'));
 }
 
 /** Returns the digest of what a request asks for, or `undefined` if that is not data, such as a stream. */

@@ -94,6 +94,8 @@ async function serve(app: INestApplication) {
   };
 }
 
+const userId = (request: State) => request.user.id;
+
 @Controller()
 @Authenticated
 class Refunds {
@@ -187,8 +189,14 @@ class Refunds {
     return event && run();
   }
 
+  @Post('switch')
+  @Idempotent(header('Idempotency-Key', { scope: userId }), { scope: userId })
+  switchAccount() {
+    return run();
+  }
+
   @Post('header')
-  @Idempotent(header('Idempotency-Key', { scope: (request: State) => request.user.id }), {
+  @Idempotent(header('Idempotency-Key', { scope: userId }), {
     fingerprint: () => undefined,
   })
   byHeader() {
@@ -227,6 +235,8 @@ const OTHER_REQUESTS: Pair[] = [
   ['another amount', '/orders/7', { body: { amount: 1 } }, { body: { amount: 2 } }],
   ['another forwarded user', '/orders/7', { body: { user: { sub: 1 } } }, { body: { user: { sub: 2 } } }],
   ['another token, if only that tells the caller', '/orders/7', { body: { jwt: 'a' } }, { body: { jwt: 'b' } }],
+  ['an outsider whose tenant has the ID of the order', '/accounts/a1/7', member('alice'), as({ id: 'eve', orgId: 7 })],
+  ['a tenant in a header, after none', '/orders/7', ALICE, { ...ALICE, headers: { 'x-tenant-id': 'b' } }],
   ['no amount', '/orders/7', { body: { amount: 1 } }, {}],
   ['another query', '/orders/7?amount=1', {}, { path: '/orders/7?amount=2' }],
   ['another amount beside the key', '/body', { body: { orderId: 7, amount: 1 } }, { body: { orderId: 7, amount: 2 } }],
@@ -270,6 +280,25 @@ const REPEATS: Pair[] = [
     '/orders/7',
     { body: { user: { sub: 1, iat: 1 }, jwt: 'a' } },
     { body: { user: { sub: 1, iat: 2 }, jwt: 'b' } },
+  ],
+  [
+    'a user whom the first call has given an organization',
+    '/orders/7',
+    as({ id: 1, orgId: null }),
+    as({ id: 1, orgId: 9 }),
+  ],
+  ['the same under a header', '/header', keyed(as({ id: 1 })), keyed(as({ id: 1, stripeAccountId: 'a' }))],
+  [
+    'a header with a scope of its own, after a switch of account',
+    '/switch',
+    keyed(member('alice', 'a1')),
+    keyed(member('alice', 'a2')),
+  ],
+  [
+    'a redelivery from Stripe under any key',
+    '/own-id',
+    { ...BOB, body: { id: 1, pending_webhooks: 2 } },
+    { ...BOB, body: { id: 1, pending_webhooks: 1 } },
   ],
   ['new credentials', '/orders/7', { headers: { authorization: 'a' } }, { headers: { authorization: 'b' } }],
   ['another spelling that a pipe parses', '/orders/7', {}, { path: '/orders/007' }],
@@ -382,8 +411,8 @@ describe("the module's scope", () => {
     [
       'leaves cookies apart if it has no result',
       '/orders/7',
-      { headers: { cookie: 'a' } },
-      { headers: { cookie: 'b' } },
+      { headers: { cookie: 'connect.sid=a' } },
+      { headers: { cookie: 'connect.sid=b' } },
       422,
     ],
     [
@@ -398,6 +427,27 @@ describe("the module's scope", () => {
       '/both/7',
       { state: { org: 1, session: { team: 1 } } },
       { state: { org: 1, session: { team: 2 } } },
+      422,
+    ],
+    [
+      'ignores the other cookies of a guest',
+      '/orders/7',
+      { headers: { cookie: 'sid=1; _ga=a' } },
+      { headers: { cookie: '_ga=b; sid=1' } },
+      201,
+    ],
+    [
+      'ignores the credentials of a webhook',
+      '/notice',
+      { body: { event_id: 'e' }, headers: { authorization: 'a' } },
+      { body: { event_id: 'e' } },
+      201,
+    ],
+    [
+      'leaves the tenants of a user apart',
+      '/orders/7',
+      session('alice', { orgId: 1 }),
+      session('alice', { orgId: 2 }),
       422,
     ],
     ['does not apply to a public result', '/public/7', session('alice'), session('bob'), 201],
@@ -498,7 +548,9 @@ it.each(['socket', 'plain', 'custom'])(
         return order && run();
       }
     }
-    const app = (await compile({ providers: [Gateway] })).createNestApplication();
+    const app = (
+      await compile({ providers: [Gateway] }, { scope: ({ headers }: { headers: Fields }) => headers['x-client'] })
+    ).createNestApplication();
     const url = await listen(app);
     closing.push(() => app.close());
     const refund = (name: string, amount: number) =>
@@ -582,10 +634,10 @@ describe('a service', () => {
     expect(runs).toBe(0);
   });
 
-  it('keeps its records when it gets a fingerprint of null', async () => {
-    await (await provide('pay:<order.id>')).pay({ id: 7, amount: 1 });
-    const payments = await provide('pay:<order.id>', { fingerprint: (order: Fields) => order.coupon ?? null });
-    expect([await payments.pay({ id: 7, amount: 1 }), runs]).toEqual([1, 0]);
+  it('shares its records with the instances that lack its fingerprint of null', async () => {
+    const instances = [await provide('pay:<order.id>'), await provide('pay:<order.id>', { fingerprint: () => null })];
+    for (const id of [7, 8]) for (const each of instances.reverse()) await each.pay({ id, amount: 1 });
+    expect(runs).toBe(2);
   });
 
   it('cannot have <ctx.…> in its key, even if the start-up does not see it', async () => {
