@@ -39,15 +39,15 @@ async function start(metadata: ModuleMetadata = {}) {
 }
 
 describe('the coupon of a user whose task is queued behind that of another', () => {
-  /** Runs the example with `<user>` in its key and optionally another limiter, and returns whose coupon Bob gets. */
-  async function couponOfBob(user: string, otherLimit?: Limit): Promise<string> {
+  /** Runs the example with `<user>` in its key, and returns whose coupon Bob gets. */
+  async function couponOfBob(user: string): Promise<string> {
     const example = exampleWith('class CouponsService', 'docs/guides/nest.md');
     const classes = await classesOf({ ...example, code: example.code.replace('<userId>', user) });
     const [service, type] = [classes.CouponsService!, classes.CampaignsController as Type<{ limit: Limit }>];
     const app = await start({ providers: [service], controllers: [type] });
 
     const controller = app.get(type);
-    const limit = otherLimit ?? controller.limit;
+    const { limit } = controller;
     const bothQueued = new Gate();
     let queued = 0;
     controller.limit = (task) => {
@@ -64,16 +64,12 @@ describe('the coupon of a user whose task is queued behind that of another', () 
     return ((await bob).body as { userId: string }).userId;
   }
 
-  it("is the other user's with <ctx.user.id>", async () => {
-    expect(await couponOfBob('<ctx.user.id>')).toBe('ann');
+  it('cannot have a key with <ctx.user.id>', async () => {
+    await expect(couponOfBob('<ctx.user.id>')).rejects.toThrow('the method is not a handler');
   });
 
   it('is their own if the user is an argument', async () => {
     expect(await couponOfBob('<userId>')).toBe('bob');
-  });
-
-  it('is their own if the task is bound', async () => {
-    expect(await couponOfBob('<ctx.user.id>', await boundLimit())).toBe('bob');
   });
 });
 
