@@ -32,7 +32,7 @@ async function once(key: string, result: string, charset = 'utf8mb4') {
   const tx = await mysql.createConnection({ uri: server.url, charset });
   cleanUps.push(() => tx.destroy());
   await tx.beginTransaction();
-  const outcome = await onceInTransaction(tx, key, () => result);
+  const outcome = await onceInTransaction(tx, key, { maxSize: PACKET }, () => result);
   await tx.commit();
   return outcome;
 }
