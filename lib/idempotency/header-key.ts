@@ -5,7 +5,7 @@ import { optionError, readOptions, rules, type RulesFor } from '../core/options/
 import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
 import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './caller.js';
-import { isLiteralKey, keyIn } from './header-value.js';
+import { fitsVerbatim, keyIn } from './header-value.js';
 import type { CallIdentity } from './idempotency-runtime.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';
@@ -88,7 +88,7 @@ export async function readHeaderKey(
   const route = routeOf(request, context);
   const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
   const key = checkLength(headerKeyOf(route, owner, value), 'the key', callSite);
-  return { route, key, sentKey: isLiteralKey(sent) ? headerKeyOf(route, owner, sent) : undefined };
+  return { route, key, sentKey: sent !== value && fitsVerbatim(sent) ? headerKeyOf(route, owner, sent) : undefined };
 }
 
 /** Returns the method, the declared path and the constraints of a request's route, such as `POST /orders/:id`. */

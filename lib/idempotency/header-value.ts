@@ -29,5 +29,5 @@ export function keyIn(value: string, name: string): string {
   return key;
 }
 
-/** Whether the release 0.1.0 takes a value for a key as it is. */
-export const isLiteralKey = (value: string): boolean => value.length <= MAX_LENGTH;
+/** Whether 0.1.0, which counts quotes and repeats as a part of the key, can have a record for a value. */
+export const fitsVerbatim = (value: string): boolean => value.length <= MAX_LENGTH;

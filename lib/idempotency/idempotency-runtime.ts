@@ -60,7 +60,7 @@ export interface CallIdentity {
   /** The `operation` of its events: the name with unresolved placeholders, or the route of a `header()` key. */
   readonly declaredOperation?: string;
   readonly key: string;
-  /** The key with the quotes and repeats that its header had. */
+  /** The key with the quotes or repeats of its header, if that had any. */
   readonly sentKey?: string | undefined;
   /** The digest that a repeated call must match. */
   readonly fingerprint: string;

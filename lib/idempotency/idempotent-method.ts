@@ -72,8 +72,8 @@ export function wrap(
   identify: Identify,
   probe: BodyProbe | undefined,
 ): Method {
-  const { id, operation, options, callSite, needsRequest, declared } = idempotent;
-  const hasHeaderKey = operation === undefined;
+  const { id, headerKey, options, callSite, needsRequest, declared } = idempotent;
+  const hasHeaderKey = headerKey !== undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
@@ -88,9 +88,9 @@ export function wrap(
     if (needsRequest && !hasHeaderKey && transportsOf(declared()).length === 0) throw contextInServiceError(callSite);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
-    const scope = isRoute ? undefined : LockScope.of(id);
-    const context = request ?? (scope && isHandler ? current.context : undefined);
-    const incoming = (request ?? scope) ? idempotent.readIncoming(context, args) : undefined;
+    const lockScope = isRoute ? undefined : LockScope.of(id);
+    const context = request ?? (lockScope && isHandler ? current.context : undefined);
+    const incoming = (request ?? lockScope) ? idempotent.readIncoming(context, args) : undefined;
     const identity =
       (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request, incoming }));
     if (identity === undefined) return method.apply(this, args);
@@ -122,8 +122,8 @@ export function wrap(
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
-    if (scope === undefined) return runtime.run(call);
-    return scope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
+    if (lockScope === undefined) return runtime.run(call);
+    return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };
 }
 

@@ -1,5 +1,6 @@
 // The request of an idempotent handler, in one form for all transports.
 import type { ExecutionContext } from '@nestjs/common';
+import { property } from '../core/keys/parameters.js';
 import { requestObjectOf } from '../nest/interceptors/transports.js';
 import {
   isEventHandler,
@@ -37,12 +38,10 @@ export function incomingReader(prototype: object, name: string | symbol): ReadIn
     const parameters = (cache[transport] ??=
       transport === 'http' ? routeParameters(type, name) : messageParameters(type, name, transport));
     const request = context ? requestObjectOf(context) : argumentAt('', parameters, args);
-    const body = {
-      http: () => (request as { readonly body?: unknown } | undefined)?.body,
-      graphql: () => context?.getArgByIndex<unknown>(1),
-      ws: () => payloadIn(parameters, args),
-      rpc: () => payloadIn(parameters, args),
-    }[transport]();
+    let body: unknown;
+    if (transport === 'http') body = property(request, 'body');
+    else if (transport === 'graphql') body = context?.getArgByIndex(1);
+    else body = payloadIn(parameters, args);
     return { transport, context, request, body, parameters };
   };
 }

@@ -13,7 +13,7 @@ import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js'
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
-import { contentDigest, headerOrigin, requestOrigin } from './origin.js';
+import { headerOrigin, requestOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 
@@ -117,18 +117,18 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
       ? await readInput(call, callSite, () => fingerprint.apply(self, args))
       : await readInput(call, callSite, () => payloadOf(request, callSite), unsupportedContentFor);
     const digests = () => digestsOf(request, payload, callSite);
+    const comparison = {
+      scope: settings.scope ?? (scope === 'global' ? scope : undefined),
+      comparesContent: payload === undefined,
+      callSite,
+    };
     return {
       operation: HEADER_OPERATION,
       declaredOperation: read.route,
       key: read.key,
       sentKey: read.sentKey,
       ...(fingerprint ? digests() : await readInput(call, callSite, digests, unsupportedContentFor)),
-      origin: {
-        ...(await readInput(call, callSite, () =>
-          headerOrigin(incoming, settings.scope ?? (scope === 'global' ? scope : undefined), callSite),
-        )),
-        content: payload === undefined ? await contentDigest(incoming, []) : undefined,
-      },
+      origin: await readInput(call, callSite, () => headerOrigin(incoming, comparison)),
     };
   };
   return { identify };

@@ -100,7 +100,7 @@ export function refuseUnscopedHeader(
   parameters: RouteParameters = new Map(),
   instance?: unknown,
 ): void {
-  // A function that reads its instance may find a scope there.
+  // Only a placeholder can be resolved here. What a key function reads from `this` may identify the client.
   const isConstant = ({ text }: KeyValue): boolean =>
     typeof key === 'string' &&
     text.startsWith('this.') &&

@@ -31,7 +31,7 @@ const TOKEN_FIELD = /^(access_?token|jwt|authorization|authentication)$/i;
 /** The names of the ID of a webhook's event, such as `body.id`, `event_id` and `notice.number`. */
 const EVENT_ID = /(^|\.)(uu)?id$|event|message|noti[fc]|deliver|webhook|callback/i;
 
-/** Half of the digest is stored, which is as hard to guess as an owner token. */
+/** Keeps 128 bits of the digest, because every record has several. */
 const digestOf = (data: unknown): string => fingerprintOf(data, 'the request').slice(0, 32);
 
 /** Returns the name of a part in which two origins differ, if any. */
@@ -60,10 +60,8 @@ export async function requestOrigin(incoming: Incoming, comparison: Comparison):
   const { values, scope, scopeOfModule, comparesContent, callSite } = comparison;
   const { transport, request } = incoming;
   const caller = callerOf(incoming);
-  // The module's scope reads an HTTP request, which for a socket is that of its handshake.
-  const httpRequest = transport === 'ws' ? property(request, 'request') : transport === 'rpc' ? undefined : request;
   const scoped = await (scope === undefined
-    ? readScope(scopeOfModule, httpRequest, callSite)
+    ? readScope(scopeOfModule, httpRequestOf(incoming), callSite)
     : readScope(scope, request, callSite));
   const isAnonymous = scoped === undefined && caller.user === undefined;
   const isWebhook = transport === 'http' && readsEventId(values, isAnonymous);
@@ -78,15 +76,29 @@ export async function requestOrigin(incoming: Incoming, comparison: Comparison):
   return {
     ...identify(),
     ...targetOrigin(incoming, values),
-    content: (comparesContent ?? !isWebhook) ? await contentDigest(incoming, values) : undefined,
+    content: (comparesContent ?? !isWebhook) ? await contentDigest(incoming, caller, values) : undefined,
   };
 }
 
 /** The origin under a `header()` key. Its scope may be a user who can switch between tenants. */
-export async function headerOrigin(incoming: Incoming, scope: Comparison['scope'], callSite: string): Promise<Origin> {
-  if (scope === 'global') return {};
+export async function headerOrigin(
+  incoming: Incoming,
+  { scope, comparesContent, callSite }: Pick<Comparison, 'scope' | 'comparesContent' | 'callSite'>,
+): Promise<Origin> {
+  if (scope === 'global' && !comparesContent) return {};
+  const caller = callerOf(incoming);
   const scoped = await readScope(scope, incoming.request, callSite);
-  return scoped === undefined ? callerOrigin([], callerOf(incoming)) : { caller: digestOf([scoped]) };
+  const identity = scoped === undefined ? callerOrigin([], caller) : { caller: digestOf([scoped]) };
+  return {
+    ...(scope !== 'global' && identity),
+    content: comparesContent ? await contentDigest(incoming, caller, []) : undefined,
+  };
+}
+
+/** Returns what the module's `scope` reads. For a socket, that is the request of its handshake. */
+function httpRequestOf({ transport, request }: Incoming): unknown {
+  if (transport === 'rpc') return undefined;
+  return transport === 'ws' ? property(request, 'request') : request;
 }
 
 function callerOf({ transport, context, request }: Incoming): VisibleCaller {
@@ -94,8 +106,9 @@ function callerOf({ transport, context, request }: Incoming): VisibleCaller {
 }
 
 async function readScope(scope: Comparison['scope'], request: unknown, callSite: string): Promise<string | undefined> {
-  const scoped = typeof scope === 'function' && request !== undefined ? await scope(request as never) : undefined;
-  return (scoped ?? undefined) === undefined ? undefined : checkScope(scoped, callSite);
+  if (typeof scope !== 'function' || request === undefined) return undefined;
+  const scoped: unknown = await scope(request as never);
+  return scoped === undefined || scoped === null ? undefined : checkScope(scoped, callSite);
 }
 
 /** Each tenant of the user is a part of its own, because the first call may have created it. */
@@ -147,15 +160,18 @@ function readsEventId(values: readonly KeyValue[], isAnonymous: boolean): boolea
 }
 
 /** Returns the digest of what a request asks for, or `undefined` if that is not data, such as a stream. */
-export async function contentDigest(incoming: Incoming, values: readonly KeyValue[]): Promise<string | undefined> {
-  const hasUser = callerOf(incoming).user !== undefined;
+async function contentDigest(
+  incoming: Incoming,
+  caller: VisibleCaller,
+  values: readonly KeyValue[],
+): Promise<string | undefined> {
   const significant = (part: 'body' | 'query', data: unknown): unknown => {
     if (!isObject(data) || Array.isArray(data) || ArrayBuffer.isView(data)) return data ?? {};
     // A message often has its user as a field.
     const { user } = data;
     const isOmitted = (name: string): boolean =>
       ATTEMPT_FIELD.test(name) ||
-      (TOKEN_FIELD.test(name) && (hasUser || isObject(user))) ||
+      (TOKEN_FIELD.test(name) && (caller.user !== undefined || isObject(user))) ||
       values.some(({ source }) => source?.join() === `${part},${name}`);
     return omit(isObject(user) ? { ...data, user: omit(user, (name) => TOKEN_CLAIM.test(name)) } : data, isOmitted);
   };
