@@ -2,7 +2,7 @@ import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/in
 import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
-import { crashWarning } from '../common/store-warnings.js';
+import { crashRisk } from '../common/data-loss.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
 import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
@@ -116,7 +116,7 @@ export class SqlRunner {
       const { schema, role, lossySetting, codec = VERBATIM } = await server.locate(run, { callSite, set });
       this.codec = codec;
       this.warnings = lossySetting
-        ? [crashWarning(`${server.name} at ${server.pool.address}`, feature, lossySetting)]
+        ? [crashRisk(`${server.name} at ${server.pool.address}`, feature, lossySetting)]
         : [];
       return { callSite, set: { ...set, schema }, role };
     } catch (error) {

@@ -2,7 +2,7 @@ import type { LockError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import type { ServerDdl } from '../../sql/tables/declaration.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
-import type { LossySetting } from '../common/store-warnings.js';
+import type { LossySetting } from '../common/data-loss.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
 import type { TextCodec } from './text-codec.js';

@@ -4,7 +4,7 @@ import { within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
 import { section } from '../../../utils/pages.js';
-import { EFFECT_OF_LOSS } from '../../common/store-warnings.js';
+import { EFFECT_OF_LOSS } from '../../common/data-loss.js';
 import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';

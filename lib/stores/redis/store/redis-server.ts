@@ -2,7 +2,7 @@ import { unlessAborted } from '../../../utils/cancellation.js';
 import { section } from '../../../utils/pages.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
-import { crashWarning } from '../../common/store-warnings.js';
+import { crashRisk } from '../../common/data-loss.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
 import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
@@ -128,7 +128,7 @@ export class RedisServer {
       );
     }
     if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {
-      warnings.push(crashWarning(`redis at ${connection.address}`, keeps, SNAPSHOTS_ONLY));
+      warnings.push(crashRisk(`redis at ${connection.address}`, keeps, SNAPSHOTS_ONLY));
     }
     return warnings;
   }

@@ -4,7 +4,7 @@ import { readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { TableUser } from '../../../sql/tables/table-errors.js';
-import type { LossySetting } from '../../common/store-warnings.js';
+import type { LossySetting } from '../../common/data-loss.js';
 import type { RunSql } from '../statement.js';
 import type { Location, SqlServer } from '../sql-server.js';
 import { escaping, type TextCodec } from '../text-codec.js';

@@ -13,7 +13,7 @@ export interface LossySetting {
 }
 
 /** @param server the product and its address */
-export function crashWarning(server: string, keeps: 'locks' | 'records', { setting, fix }: LossySetting): string {
+export function crashRisk(server: string, keeps: 'locks' | 'records', { setting, fix }: LossySetting): string {
   const loss = `a crash of the server loses the latest ${keeps}`;
   return `${server} has ${setting}, so ${loss}, and ${EFFECT_OF_LOSS[keeps]}. ${fix}.`;
 }
