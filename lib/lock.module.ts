@@ -124,7 +124,7 @@ export class LockModule extends definition.ConfigurableModuleClass {
    * @throws LockOptionsError if `options` is not an object
    */
   static override forRoot(options: LockModuleOptions & LockModuleExtras): DynamicModule {
-    requireOptions(options, 'LockModule.forRoot()', '{ store: memoryStore() }');
+    requireOptions(options, 'LockModule.forRoot()', '{ store: redisStore({ url }) }');
     return super.forRoot(options);
   }
 
@@ -134,7 +134,7 @@ export class LockModule extends definition.ConfigurableModuleClass {
    * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
    */
   static override forRootAsync(options: LockModuleAsyncOptions): DynamicModule {
-    requireOptionsSource('LockModule', '{ store: memoryStore() }', options);
+    requireOptionsSource('LockModule', '{ store: redisStore({ url }) }', options);
     return super.forRootAsync(options);
   }
 }

@@ -146,7 +146,7 @@ export class IdempotencyModule extends definition.ConfigurableModuleClass {
    * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
    */
   static override forRootAsync(options: IdempotencyModuleAsyncOptions): DynamicModule {
-    requireOptionsSource('IdempotencyModule', '{ records: memoryRecords() }', options);
+    requireOptionsSource('IdempotencyModule', '{ records: redisRecords({ url }) }', options);
     return super.forRootAsync(options);
   }
 }

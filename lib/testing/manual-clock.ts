@@ -23,7 +23,7 @@ interface Alarm {
  * @example
  * ```ts
  * const clock = manualClock();
- * const store = memoryStore({ clock });
+ * const store = memoryStore({ singleProcess: true, clock });
  * await clock.advance(30_000); // 30 s leases that were not renewed have expired
  * ```
  */

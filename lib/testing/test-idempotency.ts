@@ -27,5 +27,5 @@ export function testIdempotency(): TestIdempotency {
   // Random, because a store on a server still has the records of earlier runs and of other spec files.
   const reset = (): void => void (reset.keyPrefix = `<reset>:${randomUUID()}:`);
   reset.keyPrefix = '';
-  return { records: memoryRecords(), shutdownTimeout: 0, allowDirectCalls: true, reset };
+  return { records: memoryRecords({ singleProcess: true }), shutdownTimeout: 0, allowDirectCalls: true, reset };
 }

@@ -37,7 +37,7 @@ export function withTestLocks<T extends object>(instance: T, locks: LockService 
     );
   }
   const { clock } = locks.runtime.engine;
-  const createStore = () => memoryRecords({ clock });
+  const createStore = () => memoryRecords({ singleProcess: true, clock });
   const settings = readModuleOptions({ ...testIdempotency(), records: createStore(), clock });
   const records = new IdempotencyRuntime(settings, createStore);
   // Not enumerable, so that deep equality checks in tests ignore them.

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { jest, test } from '@jest/globals';
+import { afterEach, describe, jest, test } from '@jest/globals';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService, storeConformance } from '../../lib/testing/index.js';
 import { memoryProcess } from '../support/workers/memory-process.js';
@@ -54,12 +54,24 @@ test('the tokens of a memory store grow when the wall clock is set back', async 
   assert.ok((await token().finally(() => now.mockRestore())) > earlier);
 });
 
-test('memory records refuse to open in production, unless singleProcess is set', async () => {
-  const env = jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV: 'production' });
-  try {
-    await assert.rejects(memoryRecords().open(), /NODE_ENV=production.*singleProcess: true/);
-    await memoryRecords({ singleProcess: true }).open();
-  } finally {
-    env.restore();
-  }
+describe.each([
+  ['memoryStore', memoryStore],
+  ['memoryRecords', memoryRecords],
+])('%s', (name, create) => {
+  const setEnvironment = (NODE_ENV?: string) => jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV });
+  afterEach(() => void jest.restoreAllMocks());
+
+  test.each([undefined, '', 'production', 'prod', 'staging', 'dev'])(
+    'needs singleProcess with NODE_ENV=%s',
+    async (env) => {
+      setEnvironment(env);
+      await assert.rejects(create().open(), new RegExp(`pass singleProcess: true to ${name}\\(\\)`));
+      await create({ singleProcess: true }).open();
+    },
+  );
+
+  test.each(['development', 'test', 'Development', 'test '])('opens with NODE_ENV=%j', async (env) => {
+    setEnvironment(env);
+    await assert.doesNotReject(create().open());
+  });
 });

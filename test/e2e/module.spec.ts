@@ -305,7 +305,7 @@ describe('LockModule', () => {
     try {
       const start = (options: LockModuleOptions) => compile(LockModule.forRoot(options)).then((app) => app.close());
       await expect(start({ store: memoryStore() })).rejects.toThrow(
-        /memoryStore: it does not open with NODE_ENV=production.*memoryStore\(\{ singleProcess: true \}\)/,
+        /memoryStore: its locks are local to one thread.*singleProcess: true/,
       );
       expect(() => memoryStore({ singleProcess: 'false' as never })).toThrow(/singleProcess is .*true or false/);
       await start({ store: memoryStore({ singleProcess: true }) });

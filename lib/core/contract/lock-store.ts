@@ -304,11 +304,13 @@ export interface LockStore {
   readonly description?: string | undefined;
   /** The kinds of {@link LockMode} that the store supports. */
   readonly modes: readonly LockMode['kind'][];
-
   /**
-   * Warnings from `open()` about server settings under which locks can be lost, each with its fix. The module logs them
-   * at start-up.
+   * The `ttl` of a lock that sets none, in ms, if a failover of the server can outlast the usual default. It is read
+   * for each call, so `open()` may change it.
    */
+  readonly defaultTtl?: number | undefined;
+
+  /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */
   readonly warnings?: readonly string[];
 
   /**

@@ -49,6 +49,8 @@ export interface RecordStore {
   readonly name: string;
   /** The server and the namespace of the records, for the start-up log. See `LockStore.description`. */
   readonly description?: string | undefined;
+  /** The `lockTtl` of a call that sets none, in ms. See `LockStore.defaultTtl`. */
+  readonly defaultTtl?: number | undefined;
   /** Connects, and creates any missing tables or other objects. See `LockStore.open()`. */
   open(onRetry?: RetryListener): Promise<void>;
   /**

@@ -1,3 +1,21 @@
+import { LockOptionsError } from '../../core/errors/index.js';
+import { rules, type RulesFor } from '../../core/options/index.js';
+
+/** The option of every store whose server can be set up to forget what it has granted. */
+export interface DataLossOptions {
+  /**
+   * Whether to open on a server that is set up to lose locks or records, such as a Redis that evicts keys. A lock can
+   * then be granted twice, and a completed call can run again. Without it, the store opens on such a server only if
+   * `NODE_ENV` is `development` or `test`, with a warning.
+   * @default false
+   */
+  readonly allowDataLoss?: boolean | undefined;
+}
+
+export const DATA_LOSS_RULES = {
+  allowDataLoss: rules.withDefault(false, rules.bool),
+} satisfies RulesFor<DataLossOptions>;
+
 /** What follows when a server loses what a store keeps on it. */
 export const EFFECT_OF_LOSS = {
   locks: 'a held lock can be granted again',
@@ -16,4 +34,37 @@ export interface LossySetting {
 export function crashRisk(server: string, keeps: 'locks' | 'records', { setting, fix }: LossySetting): string {
   const loss = `a crash of the server loses the latest ${keeps}`;
   return `${server} has ${setting}, so ${loss}, and ${EFFECT_OF_LOSS[keeps]}. ${fix}.`;
+}
+
+/**
+ * Applies the rule for unsafe servers, and returns the warnings to log.
+ *
+ * @param risks for each setting that can lose locks or records: what follows from it, and its fix, in full sentences
+ * @param callSite the name of the store's factory
+ * @throws LockOptionsError if there is a risk that is not accepted
+ */
+export function checkRisks(
+  risks: readonly string[],
+  { allowDataLoss }: DataLossOptions,
+  callSite: string,
+): readonly string[] {
+  if (allowDataLoss) return [];
+  if (risks.length > 0) refuseUnlessDevelopment(callSite, risks.join(' '), 'To accept the risk', 'allowDataLoss');
+  return risks;
+}
+
+/**
+ * Refuses a set-up that is safe only on a developer's machine or in a test. An unset `NODE_ENV` is neither, because
+ * many deployments leave it so.
+ *
+ * @param reason the start of the sentence that names `option`, the way past the refusal
+ * @throws LockOptionsError
+ */
+export function refuseUnlessDevelopment(callSite: string, problem: string, reason: string, option: string): void {
+  // `set NODE_ENV=test && …` on Windows includes the space.
+  if (/^\s*(development|test)\s*$/i.test(process.env['NODE_ENV'] ?? '')) return;
+  throw new LockOptionsError(
+    `${callSite}: ${problem} ${reason}, pass ${option}: true to ${callSite}(). ` +
+      "On a developer's machine or in a test, you can set NODE_ENV to development or test instead.",
+  );
 }

@@ -5,15 +5,16 @@ import {
   type RecordStore,
   type RecordWatch,
 } from '../../core/contract/index.js';
-import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { refuseUnlessDevelopment } from '../common/data-loss.js';
 import { KeyListeners } from '../common/key-listeners.js';
 import { acquired, recordState, type LiveRecord } from '../common/records.js';
 
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
   /**
-   * Declares that the application always runs as one process, which allows this store with `NODE_ENV=production`.
+   * Declares that the application always runs as one process. Without it, the store opens only if `NODE_ENV` is
+   * `development` or `test`.
    * @default false
    */
   readonly singleProcess?: boolean;
@@ -38,8 +39,8 @@ const RULES = {
 const SWEEP_LIMIT = 10;
 
 /**
- * Creates a store that keeps idempotency records in this process's memory, for development and tests. With
- * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * Creates a store that keeps idempotency records in this process's memory. It opens only if `singleProcess` is set, or
+ * `NODE_ENV` is `development` or `test`.
  * @throws LockOptionsError if an option is unknown or invalid
  */
 export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
@@ -64,11 +65,11 @@ class MemoryRecords implements RecordStore {
   ) {}
 
   async open(): Promise<void> {
-    if (this.singleProcess || process.env['NODE_ENV'] !== 'production') return;
-    throw new LockOptionsError(
-      'memoryRecords(): with NODE_ENV=production each instance would keep its own records and run a repeated call again. Use a shared store such as redisRecords(), or ' +
-        'set memoryRecords({ singleProcess: true }) if there is only ever one process.',
-    );
+    if (this.singleProcess) return;
+    const problem =
+      'each instance of a service would keep its own records, and run a repeated call again. ' +
+      'Use a store that all instances share, such as redisRecords() or postgresRecords().';
+    refuseUnlessDevelopment('memoryRecords', problem, 'If there is only ever one process', 'singleProcess');
   }
 
   async acquire(key: string, owner: string, fingerprint: string, lockTtl: number): Promise<RecordState> {

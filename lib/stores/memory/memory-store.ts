@@ -19,9 +19,9 @@ import {
   type Timer,
   type TransferRequest,
 } from '../../core/contract/index.js';
-import { LockOptionsError } from '../../core/errors/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyMap } from '../../utils/key-map.js';
+import { refuseUnlessDevelopment } from '../common/data-loss.js';
 import { hasRoom } from '../common/holder-limit.js';
 import { extend, LeaseHold, type Releaser } from '../common/lease-hold.js';
 import { closedError } from '../common/store-errors.js';
@@ -31,8 +31,8 @@ export interface MemoryStoreOptions {
   /** The clock by which leases expire, such as `manualClock()` in tests. Default: the process's monotonic clock. */
   readonly clock?: Clock;
   /**
-   * Declares that the application always runs as one process. Without it, the store refuses to open with
-   * `NODE_ENV=production`, because each instance would have its own locks.
+   * Declares that the application always runs as one process. Without it, the store opens only if `NODE_ENV` is
+   * `development` or `test`, because each instance would have its own locks.
    * @default false
    */
   readonly singleProcess?: boolean;
@@ -63,8 +63,8 @@ interface QueuedOwner {
 }
 
 /**
- * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. With
- * `NODE_ENV=production`, it fails to open unless `singleProcess` is set.
+ * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. It
+ * opens only if `singleProcess` is set, or `NODE_ENV` is `development` or `test`.
  * @throws LockOptionsError if an option is unknown or invalid
  */
 export function memoryStore(options?: MemoryStoreOptions): LockStore {
@@ -107,12 +107,11 @@ export class MemoryStore implements LockStore {
   }
 
   async open(): Promise<void> {
-    if (this.#singleProcess || process.env['NODE_ENV'] !== 'production') return;
-    throw new LockOptionsError(
-      'memoryStore: it does not open with NODE_ENV=production, because its locks are local to one thread: each instance of ' +
-        'a service could hold the same lock. Use a store that all instances share, such as redisStore() or postgresStore(); or ' +
-        'set memoryStore({ singleProcess: true }) if there is only ever one process.',
-    );
+    if (this.#singleProcess) return;
+    const problem =
+      'its locks are local to one thread, so each instance of a service could hold the same lock. ' +
+      'Use a store that all instances share, such as redisStore() or postgresStore().';
+    refuseUnlessDevelopment('memoryStore', problem, 'If there is only ever one process', 'singleProcess');
   }
 
   acquire(request: AcquireRequest): Promise<AcquireResult> {
