@@ -10,13 +10,14 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
+import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { readClientSettings, redisUrl } from '../client/redis-address.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
-export interface RedlockStoreOptions {
+export interface RedlockStoreOptions extends DataLossOptions {
   /**
    * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or
    * later. They are the source of the settings: the store opens its own connections with `duplicate()`, and the
@@ -88,6 +89,7 @@ const RULES = {
   nodeTimeout: rules.durationOr(200),
   pollInterval: rules.durationOr(1_000),
   connectTimeout: rules.durationOr(5_000),
+  ...DATA_LOSS_RULES,
 } satisfies RulesFor<RedlockStoreOptions>;
 
 export interface RedlockSettings extends Omit<

@@ -10,6 +10,7 @@ import {
 } from '../../../core/options/index.js';
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
+import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { appliedKeyPrefix } from '../client/node-redis-internals.js';
 import { readClientSettings, redisUrl } from '../client/redis-address.js';
@@ -25,7 +26,7 @@ import {
 import type { WaitReplicas } from './redis-replicas.js';
 
 /** The options of {@link redisStore}. Exactly one of `client`, `url` and `options.host` is required. */
-export interface RedisStoreOptions {
+export interface RedisStoreOptions extends DataLossOptions {
   /**
    * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
    * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted.
@@ -110,6 +111,7 @@ const RULES = {
   connectTimeout: rules.durationOr(5_000),
   waitReplicas: (value, name, callSite) =>
     value === undefined || value === false ? value : replicas(value, name, callSite),
+  ...DATA_LOSS_RULES,
 } satisfies RulesFor<RedisStoreOptions>;
 
 export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {

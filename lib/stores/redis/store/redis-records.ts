@@ -30,7 +30,7 @@ const MAX_IN_FLIGHT = 64;
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
-  'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout'
+  'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout' | 'allowDataLoss'
 >;
 
 /**
