@@ -14,9 +14,10 @@ import {
 import { copyOf } from '../../sql/libraries/common/settings.js';
 import { DEFAULT_TABLES, lockTables } from '../../sql/table-names.js';
 import { show } from '../../utils/show.js';
+import { DATA_LOSS_RULES, type DataLossOptions } from '../common/data-loss.js';
 
 /** The options that the PostgreSQL and MySQL stores have in common. */
-export interface SqlServerOptions {
+export interface SqlServerOptions extends DataLossOptions {
   /**
    * The name of the lock table, and the prefix of related tables. Processes must use the same name to exclude each
    * other.
@@ -60,6 +61,7 @@ export const SQL_SERVER_RULES = {
   // out.
   connectTimeout: rules.durationOr(4_000),
   maxConnections: rules.optional(rules.count(1, MAX_POOL_SIZE)),
+  ...DATA_LOSS_RULES,
 };
 
 type DriverConfig = Readonly<Record<string, unknown>>;

@@ -2,7 +2,7 @@ import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/in
 import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
 import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
-import { crashRisk } from '../common/data-loss.js';
+import { checkRisks, crashRisk } from '../common/data-loss.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
 import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
@@ -115,9 +115,8 @@ export class SqlRunner {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
       const { schema, role, lossySetting, codec = VERBATIM } = await server.locate(run, { callSite, set });
       this.codec = codec;
-      this.warnings = lossySetting
-        ? [crashRisk(`${server.name} at ${server.pool.address}`, feature, lossySetting)]
-        : [];
+      const risks = lossySetting ? [crashRisk(`${server.name} at ${server.pool.address}`, feature, lossySetting)] : [];
+      this.warnings = checkRisks(risks, server.settings, callSite);
       return { callSite, set: { ...set, schema }, role };
     } catch (error) {
       // The next attempt needs a new connection, because the address may lead to another server by then.

@@ -2,7 +2,7 @@ import type { LockError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import type { ServerDdl } from '../../sql/tables/declaration.js';
 import type { TableUser } from '../../sql/tables/table-errors.js';
-import type { LossySetting } from '../common/data-loss.js';
+import type { DataLossOptions, LossySetting } from '../common/data-loss.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
 import type { TextCodec } from './text-codec.js';
@@ -10,7 +10,7 @@ import type { TextCodec } from './text-codec.js';
 /** A PostgreSQL or MySQL server, as one lock store or one record store uses it. */
 export interface SqlServer {
   readonly name: 'postgres' | 'mysql';
-  readonly settings: PoolSettings & { readonly tables: LockTables; readonly createTable: boolean };
+  readonly settings: PoolSettings & DataLossOptions & { readonly tables: LockTables; readonly createTable: boolean };
   readonly pool: ClientPool;
   /** Absent if waiters can only poll. */
   readonly listener?: SqlListener | undefined;

@@ -8,6 +8,7 @@ import {
 } from '../../../core/contract/index.js';
 import { LockStoreError, type LockError } from '../../../core/errors/index.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { checkRisks } from '../../common/data-loss.js';
 import { holdersIn } from '../../common/holder-limit.js';
 import type { Opening } from '../../common/lifecycle.js';
 import type { Entered, EntryRequest, QueueDialect, QueuePosition } from '../queue-dialect.js';
@@ -89,7 +90,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     const { client, connectTimeout } = this.settings;
     if (!client) this.#newClient = await ownClients(this.settings);
     try {
-      this.warnings = await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
+      const risks = await unlessAborted(probe(this.#requests, this.#names, connectTimeout, onRetry), signal);
+      this.warnings = checkRisks(risks, this.settings, 'etcdStore');
     } catch (error) {
       if (signal.aborted) this.#requests.closed = signal.reason as LockStoreError;
       this.#endpoints.close();
@@ -228,7 +230,7 @@ class EtcdHolders {
 /**
  * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.
  * @param timeout the total timeout, in ms
- * @returns the warnings about the server
+ * @returns the risks of the server
  */
 async function probe(
   requests: EtcdRequests,
@@ -252,7 +254,7 @@ async function probe(
 
 /**
  * Refuses etcd 3.2, which ignores the range of a comparison and would grant a held key again, and 3.3, which cannot
- * report the progress of a watch. Returns a warning for a version that can revoke live leases.
+ * report the progress of a watch. Returns the risk of a version that can revoke live leases.
  * @see https://github.com/etcd-io/etcd/issues/15247
  */
 async function checkVersion(requests: EtcdRequests, timeout: number): Promise<string[]> {

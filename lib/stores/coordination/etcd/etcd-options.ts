@@ -10,6 +10,7 @@ import {
   type Values,
 } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
+import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import type { EtcdClient } from './etcd-driver.js';
 import { internalsProblem } from './etcd3-internals.js';
 
@@ -21,7 +22,7 @@ export interface EtcdCredentials {
 }
 
 /** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
-export interface EtcdStoreOptions {
+export interface EtcdStoreOptions extends DataLossOptions {
   /**
    * An existing `Etcd3` client (etcd3 1.1). The store never closes it or changes its options. The client picks a random
    * member for each call, so prefer `hosts` for a cluster.
@@ -104,6 +105,7 @@ const RULES = {
   commandTimeout: rules.durationOr(2_000),
   pollInterval: rules.durationOr(5_000),
   connectTimeout: rules.durationOr(5_000),
+  ...DATA_LOSS_RULES,
 } satisfies RulesFor<EtcdStoreOptions>;
 
 export type EtcdSettings = Values<typeof RULES>;

@@ -10,7 +10,14 @@ import { mysqlServer } from './mysql-server.js';
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Pick<
   MysqlStoreOptions,
-  'pool' | 'connection' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
+  | 'pool'
+  | 'connection'
+  | 'table'
+  | 'createTable'
+  | 'commandTimeout'
+  | 'connectTimeout'
+  | 'maxConnections'
+  | 'allowDataLoss'
 >;
 
 const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;

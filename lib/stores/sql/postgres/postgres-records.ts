@@ -10,7 +10,15 @@ import { postgresServer } from './postgres-server.js';
 /** The options of {@link postgresRecords}. */
 export type PostgresRecordsOptions = Pick<
   PostgresStoreOptions,
-  'pool' | 'connection' | 'schema' | 'table' | 'createTable' | 'commandTimeout' | 'connectTimeout' | 'maxConnections'
+  | 'pool'
+  | 'connection'
+  | 'schema'
+  | 'table'
+  | 'createTable'
+  | 'commandTimeout'
+  | 'connectTimeout'
+  | 'maxConnections'
+  | 'allowDataLoss'
 >;
 
 const NOW = 'clock_timestamp()';
