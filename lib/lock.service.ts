@@ -39,8 +39,8 @@ export class LockService {
    * With `await using lock = await locks.acquire(key)`, write `return await`: a plain `return this.charge(id)` releases
    * the lock before the charge has ended. A key that is acquired in a transaction stays locked until that has ended.
    *
-   * If the lock lasts as long as the application, release it in `onModuleDestroy()`. Otherwise it delays
-   * `onApplicationShutdown()` by `shutdownTimeout`.
+   * Keep a reference to the lock: once it has been garbage-collected, it expires. If it lasts as long as the
+   * application, release it in `onModuleDestroy()`. Otherwise it delays `onApplicationShutdown()` by `shutdownTimeout`.
    *
    * @throws LockContendedError if another owner holds the key for longer than `wait`
    * @throws LockReentrancyError if that owner is the caller's own async call chain

@@ -49,8 +49,9 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   events.on('leaked', ({ key, template, held }) => {
     const what = template === undefined ? `"${key}"` : `the template "${template}"`;
     const line = () =>
-      `A lock on ${what} was garbage-collected without release(), and stays held until its lease expires or the application stops ` +
-      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, or declare the lock with "await using".`;
+      `A lock on ${what} was garbage-collected without release(), and expires with its current lease ` +
+      `(it was acquired ${Math.round(held / 1_000)} s ago). Call release() in a finally block, or declare the lock with "await using". ` +
+      'To hold it for longer, keep a reference to it.';
     fail(`a dropped lock of ${template ?? 'no template'}`, line);
   });
   events.on('nestedWait', ({ key, template, waited }) => {

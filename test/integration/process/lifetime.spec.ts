@@ -22,12 +22,15 @@ it('a candidate keeps its process alive between two terms, until the shutdown', 
   expect(await outputOf('pausing.process.ts')).toContain('led again');
 });
 
-it('a handle that is dropped without release() is reported, and its lock is kept', async () => {
+it('a handle that is dropped without release() is reported, and its lock expires', async () => {
+  const inUse = ['kept', 'released in a transaction', 'shared'];
   expect(JSON.parse(await outputOf('leaked.process.ts', '--expose-gc'))).toEqual({
-    leaked: [{ key: 'dropped', template: 'k:<id>' }],
-    held: true,
-    renewed: true,
-    kept: true,
+    leaked: ['dropped in a transaction', 'dropped', 'minHold', 'shared'].map((key) => `${key} of k:<id>`),
+    withinLease: [...inUse, 'dropped', 'dropped in a transaction', 'minHold'].sort(),
+    afterLease: [...inUse, 'dropped in a transaction', 'minHold'].sort(),
+    atLast: inUse,
+    reason: expect.stringContaining('it was dropped without release()'),
+    kept: [true, true],
   });
 });
 

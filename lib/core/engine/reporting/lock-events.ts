@@ -45,7 +45,7 @@ export interface LockEvents {
   renewed: LockEventSubject & { readonly remaining: number };
   /** The store did not confirm a renewal. It is retried until the lease expires. */
   renewalFailed: LockEventSubject & { readonly remaining: number; readonly cause: unknown };
-  /** A lock was garbage-collected without `release()`. Its key is still held and renewed. */
+  /** A lock was garbage-collected without `release()`. It expires with its current lease. */
   leaked: LockEventSubject & { readonly held: number };
   /** The store did not confirm a release. It is retried in the background. */
   releaseFailed: LockEventSubject & { readonly cause: unknown };
