@@ -6,6 +6,14 @@
  */
 export const IS_READ_ONLY = "(pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean)";
 
+/**
+ * An SQL condition that is always true, and makes the statement's commit durable. With `synchronous_commit = off`, the
+ * server would confirm a grant that a crash then loses. The change ends with the transaction, so a pooler's other
+ * clients never see it. `local` would not do: on Neon, only the standby keeps the log.
+ */
+export const DURABLY = `(SELECT CASE current_setting('synchronous_commit')
+  WHEN 'off' THEN set_config('synchronous_commit', 'on', true) IS NOT NULL ELSE true END)`;
+
 /** The advice in the error of a read-only server. */
 export const READ_ONLY = 'this server is read-only, connect to the primary';
 

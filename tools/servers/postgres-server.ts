@@ -92,7 +92,6 @@ export class PostgresServer extends TestServer {
     const settings = {
       listen_addresses: '127.0.0.1',
       unix_socket_directories: '',
-      fsync: 'off',
       full_page_writes: 'off',
       max_connections: '300',
       shared_buffers: '32MB',

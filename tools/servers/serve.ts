@@ -8,7 +8,7 @@ import { RedisServer } from './redis/redis-server.js';
 import { startAll } from './server-process.js';
 import { ZookeeperServer } from './zookeeper-server.js';
 
-// Whether a commit is flushed to the disk.
+// Whether the server writes to the disk as in production.
 const durable = process.argv[3] === 'durable';
 
 const starters: Record<string, () => Promise<{ readonly url: string; stop(): Promise<unknown> }>> = {
@@ -20,7 +20,7 @@ const starters: Record<string, () => Promise<{ readonly url: string; stop(): Pro
       stop: () => Promise.all(nodes.map((node) => node.stop())),
     };
   },
-  postgres: () => PostgresServer.start(durable ? { fsync: 'on', full_page_writes: 'on' } : {}),
+  postgres: () => PostgresServer.start(durable ? { full_page_writes: 'on' } : {}),
   mysql: () =>
     MysqlServer.start(durable ? { args: ['--innodb-flush-log-at-trx-commit=1', '--innodb-flush-method=fsync'] } : {}),
   mongodb: () => MongodbServer.start(),

@@ -25,7 +25,7 @@ export const SERVERS = {
 /**
  * Starts a private server, the way the tests do, until the script ends.
  *
- * @param durable whether a commit is flushed to the disk (postgres and mysql)
+ * @param durable whether it writes to the disk as in production (postgres and mysql)
  * @returns its URL
  */
 async function startPrivateServer(name, { durable = false } = {}) {

@@ -113,9 +113,9 @@ export class SqlRunner {
     const connection = await server.pool.connect(connectTimeout);
     try {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
-      const { schema, role, lossySetting, codec = VERBATIM } = await server.locate(run, { callSite, set });
+      const { schema, role, lossySettings, codec = VERBATIM } = await server.locate(run, { callSite, set });
       this.codec = codec;
-      const risks = lossySetting ? [crashRisk(`${server.name} at ${server.pool.address}`, feature, lossySetting)] : [];
+      const risks = lossySettings.map((lossy) => crashRisk(`${server.name} at ${server.pool.address}`, feature, lossy));
       this.warnings = checkRisks(risks, server.settings, callSite);
       return { callSite, set: { ...set, schema }, role };
     } catch (error) {

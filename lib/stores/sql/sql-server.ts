@@ -28,7 +28,7 @@ export interface Location {
   /** The PostgreSQL schema or the MySQL database. */
   readonly schema: string;
   readonly role: string;
-  readonly lossySetting?: LossySetting | undefined;
+  readonly lossySettings: readonly LossySetting[];
   /** Absent if the tables can hold every character. */
   readonly codec?: TextCodec | undefined;
 }

@@ -36,9 +36,7 @@ async function configure(settings: string): Promise<Database> {
 
 const SETTINGS: Record<string, Outcome> = {
   'synchronous_commit = local': {},
-  'synchronous_commit = off': {
-    warnsOf: { setting: 'synchronous_commit = off', fix: 'Give the store a role of its own' },
-  },
+  'synchronous_commit = off': {},
   'default_transaction_read_only = on': { refused: /read-only, connect to the primary/, inTransaction: /read-only/ },
   'search_path = missing': { refused: /no schema of the search_path/, inTransaction: /cannot use its tables/ },
   "default_transaction_isolation = 'repeatable read'": { inTransaction: /tx has REPEATABLE READ/ },

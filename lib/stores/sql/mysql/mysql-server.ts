@@ -33,7 +33,7 @@ export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly poo
       return {
         schema: await findDatabase(run, pool.database, callSite),
         role: readText(rows[0]?.['account'], 'account'),
-        lossySetting: variables.get('innodb_flush_log_at_trx_commit') === '0' ? DELAYED_LOG_FLUSH : undefined,
+        lossySettings: variables.get('innodb_flush_log_at_trx_commit') === '0' ? [DELAYED_LOG_FLUSH] : [],
       };
     },
     isConflict,

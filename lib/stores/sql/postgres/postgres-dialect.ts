@@ -1,4 +1,4 @@
-import { deleteUnlocked, nextToken } from '../../../sql/postgres-fragments.js';
+import { deleteUnlocked, DURABLY, nextToken } from '../../../sql/postgres-fragments.js';
 import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements } from '../locks/lock-dialect.js';
@@ -105,7 +105,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
   // A live row decides before the queue does: its owner may have missed the reply, and others must not lock it, or a
   // renewal would skip it.
   const mayAcquire = (id: string, owner: string, blocks: string): string => `
-    COALESCE(
+    ${DURABLY} AND COALESCE(
       (SELECT live.owner = ${owner} FROM ${lock} AS live WHERE live.id = ${id} AND live.expires_at > ${NOW}),
       NOT EXISTS (
         SELECT FROM ${waiter} AS queued
@@ -172,7 +172,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
     acquirePastQueue: sql(acquire('false', '@holders')),
     replace: sql(`
       UPDATE ${lock} AS held SET owner = @owner, label = @label, holders = @holders, expires_at = ${later('@ttl')}
-      WHERE id = @id AND owner = @before AND expires_at > ${NOW}
+      WHERE id = @id AND owner = @before AND expires_at > ${NOW} AND ${DURABLY}
       RETURNING ${notifyFirst(lastToken)} AS fence`),
     acquireInTurn: sql(`
       WITH won AS (${acquire(`queued.owner <> @owner AND queued.ticket < COALESCE(
@@ -251,7 +251,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
         SELECT id, ttl FROM live JOIN ${lock} AS held USING (id, owner) FOR UPDATE OF held SKIP LOCKED
       ), renewed AS (
         UPDATE ${lock} AS held SET expires_at = ${NOW} + locked.ttl * interval '1 millisecond'
-        FROM locked WHERE held.id = locked.id AND held.expires_at > ${NOW} RETURNING held.owner
+        FROM locked WHERE held.id = locked.id AND held.expires_at > ${NOW} AND ${DURABLY} RETURNING held.owner
       )
       SELECT owner, (owner IN (SELECT owner FROM renewed))::text AS renewed FROM live`,
   };

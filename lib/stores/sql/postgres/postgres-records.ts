@@ -1,5 +1,5 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { deleteUnlocked } from '../../../sql/postgres-fragments.js';
+import { deleteUnlocked, DURABLY } from '../../../sql/postgres-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql/table-names.js';
 import { EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
@@ -44,7 +44,7 @@ function createRecords(options: PostgresRecordsOptions): RecordStore {
 }
 
 function recordStatements(table: string, channel: string): RecordStatements {
-  const live = `id = @id AND owner = @owner AND expires_at > ${NOW}`;
+  const live = `id = @id AND owner = @owner AND expires_at > ${NOW} AND ${DURABLY}`;
   // Notifies only when there is a waiter, because the server serializes transactions that send notifications.
   const announced = `CASE WHEN awaited THEN pg_notify('${channel}', encode(id, 'hex'))::text END AS announced`;
   const sweepable = `expires_at <= now()
@@ -58,7 +58,8 @@ function recordStatements(table: string, channel: string): RecordStatements {
         SELECT * FROM stored WHERE expires_at > ${NOW}
       ), taken AS (
         INSERT INTO ${table} AS ended (id, key, owner, fingerprint, expires_at)
-        SELECT @id::bytea, @key::text, @owner::text, @fingerprint::text, ${LATER} WHERE NOT EXISTS (SELECT FROM found)
+        SELECT @id::bytea, @key::text, @owner::text, @fingerprint::text, ${LATER}
+        WHERE NOT EXISTS (SELECT FROM found) AND ${DURABLY}
         ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, fingerprint = excluded.fingerprint, response = NULL,
           awaited = false, expires_at = excluded.expires_at
         WHERE ended.expires_at <= ${NOW}

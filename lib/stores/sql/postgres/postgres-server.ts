@@ -1,6 +1,6 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { READ_ONLY, UNICODE_ENCODINGS } from '../../../sql/postgres-fragments.js';
-import { readNumber, readText } from '../../../sql/results.js';
+import { readBoolean, readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { TableUser } from '../../../sql/tables/table-errors.js';
@@ -15,12 +15,6 @@ import type { PostgresSettings } from './postgres-options.js';
 import { PostgresClientPool } from './postgres-pool.js';
 
 const MIN_MAJOR_VERSION = 12;
-
-/** The remedy names the schema, because another role can have another `search_path`. */
-const asynchronousCommit = (schema: string): LossySetting => ({
-  setting: 'synchronous_commit = off',
-  fix: `Give the store a role of its own, set schema: '${schema}', and run ALTER ROLE … SET synchronous_commit = on for that role`,
-});
 
 /** Describes the server of a lock store or a record store. Its pool connects on first use. */
 export function postgresServer(settings: PostgresSettings): SqlServer {
@@ -48,15 +42,40 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   const { address } = settings;
   await requireSupportedVersion(run, address);
   const { rows } = await run(schemaQuery(settings, user), []);
-  const { schema: searchPathSchema, role, read_only: readOnly, synchronous_commit: synchronousCommit } = rows[0] ?? {};
+  const { schema: searchPathSchema, role, read_only: readOnly } = rows[0] ?? {};
   if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
   const schema = settings.schema ?? usableSchema(searchPathSchema, address, user.callSite);
   return {
     schema,
     role: readText(role, 'role'),
-    lossySetting: synchronousCommit === 'off' ? asynchronousCommit(schema) : undefined,
+    lossySettings: await findLossySettings(run, schema, user.set.tables.lock),
     codec: codecFor(readText(rows[0]?.['encoding'], 'encoding')),
   };
+}
+
+/** Returns the settings that no statement can override, unlike `synchronous_commit`. Every role may read them. */
+async function findLossySettings(run: RunSql, schema: string, table: string): Promise<LossySetting[]> {
+  // With a synchronous standby, a commit does not depend on this server's disk. Neon turns fsync off for that reason.
+  const { rows } = await run(
+    `SELECT (current_setting('fsync') = 'off' AND current_setting('synchronous_standby_names') = '')::text AS unflushed,
+      EXISTS (
+        SELECT FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+        WHERE nspname = '${schema}' AND relname = '${table}' AND relpersistence = 'u'
+      )::text AS unlogged`,
+    [],
+  );
+  const name = postgresDdl.quote({ schema }, table);
+  const settings = {
+    unflushed: {
+      setting: 'fsync = off',
+      fix: 'Set it to on, which slows every commit of the server, because each then waits for the disk',
+    },
+    unlogged: {
+      setting: `the unlogged table ${name}`,
+      fix: `Run ALTER TABLE ${name} SET LOGGED, which keeps its rows, and blocks calls while it copies them`,
+    },
+  };
+  return Object.entries(settings).flatMap(([column, lossy]) => (readBoolean(rows[0]?.[column], column) ? [lossy] : []));
 }
 
 /** The server refuses a character that the encoding of the database lacks. All of them have ASCII. */
@@ -73,7 +92,7 @@ function schemaQuery({ source }: PostgresSettings, { set }: TableUser): string {
   const relation = postgresDdl.quote({}, feature === 'locks' ? tables.fence : tables.lock);
   const path = hasConnectHook(source) ? 'setting' : 'reset_val';
   return `SELECT current_setting('transaction_read_only') AS read_only, current_user::text AS role,
-      current_setting('synchronous_commit') AS synchronous_commit, current_setting('server_encoding') AS encoding,
+      current_setting('server_encoding') AS encoding,
       CASE WHEN set_config('search_path', ${path}, true) IS NOT NULL THEN COALESCE(
         (SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE pg_class.oid = to_regclass('${relation}')),
