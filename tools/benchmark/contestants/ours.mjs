@@ -11,7 +11,8 @@ const STORE_OPTIONS = {
   mysql: ({ mysqlUrl }) => ({ connection: mysqlUrl }),
   mongodb: ({ mongodbUrl }) => ({ url: mongodbUrl }),
   sqlite: ({ sqliteFile }) => ({ filename: sqliteFile, driver: sqliteDriver() }),
-  etcd: ({ etcdUrl }) => ({ hosts: etcdUrl, prefix: 'bench' }),
+  // Debian's etcd is a version that can revoke live leases.
+  etcd: ({ etcdUrl }) => ({ hosts: etcdUrl, prefix: 'bench', allowDataLoss: true }),
   zookeeper: (context) => ({ connectionString: zookeeperAddress(context), root: '/bench' }),
 };
 

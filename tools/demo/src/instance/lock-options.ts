@@ -37,7 +37,8 @@ function storeAt(url: string): LockStore {
   }
   if (url.startsWith('mysql:')) return mysqlStore({ connection: url });
   if (url.startsWith('mongodb')) return mongodbStore({ url });
-  if (url.startsWith('http')) return etcdStore({ hosts: url });
+  // Debian's etcd is a version that can revoke live leases.
+  if (url.startsWith('http')) return etcdStore({ hosts: url, allowDataLoss: true });
   // ZooKeeper locks expire with the session, regardless of their ttl.
   if (url.startsWith('zookeeper:'))
     return zookeeperStore({ connectionString: new URL(url).host, sessionTimeout: LOCK_TTL_MS });
