@@ -27,7 +27,7 @@ describe('the options of redisStore', () => {
     expect(readRedisOptions({ url })).toEqual({
       source: { address: { server: { host: 'localhost', port: 6379, family: 0 }, db: 0 }, options: {} },
       waitReplicas: undefined,
-      isFailoverAcknowledged: false,
+      allowDataLoss: false,
       prefix: 'lock',
       commandTimeout: 1_000,
       pollInterval: 1_000,
@@ -165,10 +165,9 @@ describe('waitReplicas', () => {
   it('has its own timeout', () => {
     expect(readRedisOptions({ url, waitReplicas: { count: 2 } }).waitReplicas).toEqual({ count: 2, timeout: 100 });
     const given = readRedisOptions({ url, waitReplicas: { count: 1, timeout: '1s' } });
-    expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 }, isFailoverAcknowledged: true });
+    expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 } });
     expect(readRedisOptions({ url, waitReplicas: false })).toMatchObject({
       waitReplicas: undefined,
-      isFailoverAcknowledged: true,
     });
   });
 

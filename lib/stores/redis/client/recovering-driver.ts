@@ -9,7 +9,7 @@ import {
   type RedisNode,
   type Subscriber,
 } from './redis-driver.js';
-import { isMoved, isReadOnly, isTimeout } from './redis-errors.js';
+import { isMoved, isReplica, isTimeout } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
 
 /** After a timeout, a connection has this long to reply to a PING before another one is opened. */
@@ -150,7 +150,7 @@ export class RecoveringDriver implements RedisDriver {
     // A Sentinel or Cluster client finds the new primary by itself.
     if (!this.ordered) return;
     // A demoted node of a cluster redirects to its successor.
-    if (!isReadOnly(error) && !(this.clustered && isMoved(error))) return;
+    if (!isReplica(error) && !(this.clustered && isMoved(error))) return;
     this.#replace(Math.max(0, this.#replacedAt + MIN_REPLACEMENT_INTERVAL_MS - systemClock.now()), () => true);
   }
 

@@ -3,10 +3,11 @@ import { bounded, within, type Bound } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
-import { isMoved, isNoScript, isReadOnly, isTimeout, toLockError } from './redis-errors.js';
+import { isMoved, isNoScript, isReplica, isTimeout, toLockError, WritableReplicaError } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
 import { listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
 import { drainOutbox } from './common-scripts.js';
+import { WatchedNode } from './watched-node.js';
 
 export interface TimedReply<T = unknown> {
   /** A time at which the request had not been sent yet, on the monotonic clock. */
@@ -40,6 +41,8 @@ export class RedisConnection {
   readonly #batches: ScriptBatches;
   /** The scripts that the server lacks. Their next request carries the source. */
   readonly #uncached = new Set<RedisScript>();
+  /** The nodes by address, and the value of `readiness.connections` that they belong to. */
+  #watched: { readonly connections: number; readonly nodes: Map<string | undefined, WatchedNode> } | undefined;
   #inFlight = 0;
   #lastReplyAt = -Infinity;
   #closed: Error | undefined;
@@ -103,6 +106,28 @@ export class RedisConnection {
     const send = async (name: string) => (await this.driver.node(name)).command('PUBLISH', channel, message);
     const redirect = (error: unknown) => (isMoved(error) ? send(channel) : Promise.reject(error));
     await this.request(() => send(key).catch(redirect), key, timeout);
+  }
+
+  /**
+   * From now on, a script fails on a replica that accepts writes, as it does on one that is read-only.
+   *
+   * @throws WritableReplicaError if the node that serves `key` is one
+   */
+  async requirePrimary(key: string): Promise<void> {
+    const node = this.watch(key);
+    await node.refresh(key);
+    this.#refuseWritableReplica(node);
+  }
+
+  /** Returns the node that serves `key`. It is the same object for as long as the connection is the same. */
+  watch(key: string): WatchedNode {
+    const { connections } = this.readiness;
+    if (this.#watched?.connections !== connections) this.#watched = { connections, nodes: new Map() };
+    const { nodes } = this.#watched;
+    const address = this.driver.nodeAddress?.(key);
+    const node = nodes.get(address) ?? new WatchedNode(this);
+    nodes.set(address, node);
+    return node;
   }
 
   /** Waits until a request for `key` can be sent. */
@@ -207,7 +232,22 @@ export class RedisConnection {
     };
     const send = (): Promise<unknown> =>
       this.#uncached.delete(script) ? target.eval(script.source, keys, args) : target.evalsha(script.sha, keys, args);
-    return this.#awaitReply(send, { timeout, late, failure });
+    const reply = this.#awaitReply(send, { timeout, late, failure });
+    return this.#watched ? this.#fromPrimary(reply, keys[0] ?? '') : reply;
+  }
+
+  #fromPrimary(reply: Promise<unknown>, key: string): Promise<unknown> {
+    const node = this.watch(key);
+    const refreshed = node.refresh(key);
+    if (refreshed === undefined) return reply;
+    return Promise.all([reply, refreshed]).then(([result]) => {
+      this.#refuseWritableReplica(node);
+      return result;
+    });
+  }
+
+  #refuseWritableReplica({ replication }: WatchedNode): void {
+    if (replication.isWritableReplica) throw new WritableReplicaError(this.address);
   }
 
   /**
@@ -248,7 +288,7 @@ export class RedisConnection {
     };
     const repeatOnPrimary = async (cause: unknown): Promise<unknown> => {
       this.driver.reportError?.(cause, start);
-      const replacement = isReadOnly(cause) && !node ? this.driver.replacement?.() : undefined;
+      const replacement = isReplica(cause) && !node ? this.driver.replacement?.() : undefined;
       if (replacement && (await within(replacement, timeout, 'a new connection').catch(() => false)))
         return repeat(cause);
       throw cause;

@@ -42,13 +42,37 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [OUTDATED, ' (the store needs Redis 6.0 or later; upgrade the server)'],
 ];
 
+/** It is retryable, because an address can lead to the old primary for a while after a failover. */
+export class WritableReplicaError extends LockStoreError {
+  constructor(address: string) {
+    super(
+      `redis at ${address} is a replica that accepts writes (replica-read-only no). Its primary does not see them, so ` +
+        'both would grant the same key. The address must lead to the primary',
+    );
+  }
+}
+
 export function isNoScript(error: unknown): boolean {
   return error instanceof Error && error.message.startsWith('NOSCRIPT');
 }
 
 /** Whether the server is a replica. Before Redis 7, the code of an error in a script is not at the start. */
-export function isReadOnly(error: unknown): boolean {
-  return /\b(READONLY|MASTERDOWN)\b/.test(messageOf(error));
+export function isReplica(error: unknown): boolean {
+  return (
+    error instanceof WritableReplicaError ||
+    /\b(READONLY|MASTERDOWN|UNBLOCKED)\b|WAIT cannot be used with/.test(messageOf(error))
+  );
+}
+
+/** Whether an ACL, a proxy or the server has refused a command as such, and not because of a passing state. */
+export function isRefusal(error: unknown): error is Error {
+  return (
+    error instanceof Error &&
+    (/^(ERR|NOPERM)\b|unsupported|not (allowed|supported)/i.test(error.message) ||
+      /^(Reply|Simple)Error$/.test(error.constructor.name)) &&
+    !/^(LOADING|BUSY|NOAUTH|CLUSTERDOWN|ERR max number of clients)\b/.test(error.message) &&
+    !isReplica(error)
+  );
 }
 
 /** Whether the client or the server has refused a command because the connection is in subscriber mode. */

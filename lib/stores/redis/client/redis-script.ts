@@ -63,6 +63,11 @@ export function flagsOf(reply: unknown, keys: number): boolean[] {
   throw new Error(`${flags.length} results for ${keys} keys`);
 }
 
+/** Returns the value of a field in the reply to INFO, or an empty string. */
+export function infoField(info: string, name: string): string {
+  return new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
+}
+
 /**
  * Parses the reply of a script.
  *

@@ -10,7 +10,7 @@ import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type
 import type { RedisConnection } from './redis-connection.js';
 import type { RedisDriver } from './redis-driver.js';
 import { isPermanent, isSubscribed, sanitized } from './redis-errors.js';
-import { flagOf, script } from './redis-script.js';
+import { flagOf, infoField, script } from './redis-script.js';
 
 /** The lifetime of the keys that start-up checks write. */
 export const PROBE_TTL_MS = 5_000;
@@ -127,24 +127,20 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
   return isReady ? 'ready' : 'connecting';
 }
 
-/** Returns the value of a field in the reply to INFO, or an empty string. */
-export function infoField(info: string, name: string): string {
-  return new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
-}
-
 /**
- * Returns a warning if the server evicts keys when its memory is full.
+ * Describes the risk if the server evicts keys when its memory is full.
  *
  * @param memory the section `memory` of INFO
  */
-export function evictionWarning(memory: string, address: string, keeps: 'locks' | 'records'): string | undefined {
+export function evictionRisks(memory: string, address: string, keeps: 'locks' | 'records'): string[] {
   const policy = infoField(memory, 'maxmemory_policy');
-  if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return undefined;
-  return (
+  if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return [];
+  return [
     `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-    `${EFFECT_OF_LOSS[keeps]}. Keep ${keeps} on a separate Redis server, which has no cache and does not evict. ` +
-    `Existing ${keeps} do not move, so first see ${section('Changing a running system', 'guides/production.md')}.`
-  );
+      `${EFFECT_OF_LOSS[keeps]}. If the server holds no cache, see ${section('Setting noeviction', 'guides/production.md')}. ` +
+      `Otherwise, keep ${keeps} on a separate Redis server that does not evict. Existing ${keeps} do not move, so first ` +
+      'see "Changing a running system" there.',
+  ];
 }
 
 /**

@@ -2,18 +2,19 @@ import { randomBytes } from 'node:crypto';
 import { systemClock, type RetryListener, type TransferRequest } from '../../../core/contract/index.js';
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
+import { checkRisks, type DataLossOptions } from '../../common/data-loss.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import { closeDriver, type ClientSource } from '../client/driver-factory.js';
 import type { RedisClient } from '../client/redis-client.js';
 import { keyPatternOf, RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import { describeClient, type RedisDriver } from '../client/redis-driver.js';
-import { toLockError } from '../client/redis-errors.js';
+import { toLockError, WritableReplicaError } from '../client/redis-errors.js';
 import { wholeMs, type RedisScript } from '../client/redis-script.js';
 import { clusteredArgument, renewScript } from '../client/common-scripts.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import {
   detectHashSlots,
-  evictionWarning,
+  evictionRisks,
   PROBE_TTL_MS,
   readInfo,
   requireSameDatabase,
@@ -42,7 +43,7 @@ export interface VoteCall extends LeaseRequest {
   readonly label: string;
 }
 
-interface NodeSettings {
+interface NodeSettings extends DataLossOptions {
   readonly keys: RedlockKeys;
   /** The database that the client must be in, if any. */
   readonly database: number | undefined;
@@ -77,21 +78,27 @@ export class NodeFailure extends Error {
   }
 }
 
+/** Whether a node has failed its start-up check because of how it is set up, and not because it is down. */
+export function isMisconfigured(problem: Error): boolean {
+  return problem instanceof WritableReplicaError || (problem as { retryable?: boolean }).retryable === false;
+}
+
 /**
  * One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to
  * confirm.
  */
 export class RedlockNode {
   readonly subscriptions: Subscriptions;
-  /** A problem in the server's configuration that can cause votes to be lost. Set by the start-up check. */
-  warning: string | undefined;
-  /** Whether the store has opened without this node, which then reports its warning by itself. */
+  /** The settings of the server under which votes are lost. Set by the start-up check. */
+  warnings: readonly string[] = [];
+  /** Whether the store has opened without this node, which then reports the result of its check by itself. */
   isLate = false;
   readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
   /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
   #problem: Error | undefined;
   #checkedAt = -Infinity;
+  #hasReportedRefusal = false;
 
   constructor(
     private readonly source: ClientSource<RedisClient>,
@@ -195,17 +202,21 @@ export class RedlockNode {
     try {
       await this.#selfTest(timeout);
       // Warns when the node becomes able to vote, not at every check that passes.
-      if (this.isLate && this.#problem && this.warning) this.settings.warn(this.warning);
+      if (this.isLate && this.#problem) for (const warning of this.warnings) this.settings.warn(warning);
       this.#problem = undefined;
     } catch (error) {
       this.#problem = error instanceof NodeFailure ? error.cause : (error as Error);
+      if (this.isLate && !this.#hasReportedRefusal && isMisconfigured(this.#problem)) {
+        this.#hasReportedRefusal = true;
+        this.settings.warn(`a node is back, but may not vote: ${this.#problem.message}`);
+      }
       throw error;
     }
   }
 
   /**
    * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a
-   * read-only replica is detected at start-up.
+   * replica is detected at start-up.
    */
   async #selfTest(timeout: number): Promise<void> {
     const { keys, database, seen } = this.settings;
@@ -239,7 +250,8 @@ export class RedlockNode {
     await this.subscriptions.open(keys.channel(key), { onMessage: () => undefined });
     this.subscriptions.unsubscribe(keys.channel(key));
     const memory = await readInfo(this.#connection, keys.lock(key), 'memory', timeout);
-    this.warning = evictionWarning(memory, this.address, 'locks');
+    await this.#connection.requirePrimary(keys.lock(key));
+    this.warnings = checkRisks(evictionRisks(memory, this.address, 'locks'), this.settings, CALL_SITE);
   }
 
   /** Throws if the node has not passed its start-up check, and repeats that check in the background. */

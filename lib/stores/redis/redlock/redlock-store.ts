@@ -27,7 +27,7 @@ import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf } from '../client/redis-subscriptions.js';
 import { RedlockKeys } from './redlock-keys.js';
 import { RedlockLocks, type QuorumGrant } from './redlock-locks.js';
-import { RedlockNode, type VoteCall } from './redlock-node.js';
+import { isMisconfigured, RedlockNode, type VoteCall } from './redlock-node.js';
 import { CALL_SITE, type RedlockSettings } from './redlock-options.js';
 import { broadcast, noQuorum } from './redlock-quorum.js';
 import { RedlockWakeUps } from './redlock-wake-ups.js';
@@ -197,10 +197,11 @@ class RedlockResources implements ClientResources {
     { signal, onRetry }: Opening,
     warn: (warning: string) => void,
   ): Promise<RedlockResources> {
-    const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout } = settings;
+    const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout, allowDataLoss } = settings;
     const keys = new RedlockKeys(prefix);
     const clientSettings = { callSite: CALL_SITE, connectTimeout };
-    const nodeSettings = { keys, database, nodeTimeout, pollInterval, warn, seen: new Map<string, RedlockNode>() };
+    const seen = new Map<string, RedlockNode>();
+    const nodeSettings = { keys, database, nodeTimeout, pollInterval, allowDataLoss, warn, seen };
     const nodes = await Promise.all(
       sources.map(async (source) => new RedlockNode(source, await driverFor(source, clientSettings), nodeSettings)),
     );
@@ -246,17 +247,17 @@ class RedlockResources implements ClientResources {
     const started = this.#startNodes(onRetry);
     const quorum = await broadcast(this.nodes, {
       request: (_, index) => started[index] as Promise<void>,
-      decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ permanent }) => permanent),
+      decided: ({ hasQuorum, failures }) => hasQuorum || failures.some(({ cause }) => isMisconfigured(cause)),
     });
     if (quorum.hasQuorum)
       await within(Promise.allSettled(started), SLOW_NODE_GRACE_MS, 'connecting').catch(() => undefined);
-    const wrong = quorum.failures.find(({ permanent }) => permanent);
+    const wrong = quorum.failures.find(({ cause }) => isMisconfigured(cause));
     if (wrong) throw wrong.cause;
     if (!quorum.hasQuorum) throw noQuorum(quorum);
     const spare = quorum.replies.length - quorum.majority;
     const ofNodes = this.nodes.flatMap((node, index) => {
       const vote = quorum.votes[index];
-      if (vote && 'reply' in vote) return node.warning ?? [];
+      if (vote && 'reply' in vote) return node.warnings;
       node.isLate = true;
       const { message } = vote?.cause ?? node.startUpProblem;
       return (

@@ -117,8 +117,6 @@ const RULES = {
 export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {
   readonly source: ClientSource<RedisClient | RedisGroup>;
   readonly waitReplicas: WaitReplicas | undefined;
-  /** Whether `waitReplicas` was set, even to `false`. If so, there is no warning about replicas. */
-  readonly isFailoverAcknowledged: boolean;
 }
 
 /** @throws LockOptionsError */
@@ -132,7 +130,6 @@ export function readRedisOptions(given: RedisStoreOptions, callSite: string = SH
     ...settings,
     source: client === undefined ? readClientSettings(url, options, callSite) : { client },
     waitReplicas: waitReplicas || undefined,
-    isFailoverAcknowledged: waitReplicas !== undefined,
   };
 }
 

@@ -176,16 +176,16 @@ class RedisRecords implements RecordStore {
       keeps: 'records' as const,
       batch: recordBatch,
       keyStart: `${this.#channel}:`,
-      probeName: `${this.#channel}:probe`,
+      nameOf: (key: string) => `${this.#channel}:${key}`,
       warn: (warning: string) => this.onWarning?.(warning),
     };
     this.#lifecycle = new Lifecycle({
       name: this.name,
       open: (opening) =>
         RedisServer.open(settings, profile, opening, async (server) => {
-          await server.detectHashSlots((key) => `${this.#channel}:${key}`);
+          await server.detectHashSlots();
           await this.#probe(server);
-          for (const warning of await server.warnings()) profile.warn(warning);
+          for (const warning of await server.check()) profile.warn(warning);
           return { server, recordEvents: new RedisRecordEvents(server.subscriptions, this.#channel) };
         }),
       close: ({ server }) => server.close(),

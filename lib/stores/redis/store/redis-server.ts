@@ -2,26 +2,35 @@ import { unlessAborted } from '../../../utils/cancellation.js';
 import { section } from '../../../utils/pages.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
-import { crashRisk } from '../../common/data-loss.js';
+import { checkRisks, crashRisk } from '../../common/data-loss.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
 import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
 import { describeClient, type RedisDriver } from '../client/redis-driver.js';
+import { infoField } from '../client/redis-script.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import {
-  detectHashSlots,
-  evictionWarning,
-  infoField,
-  readInfo,
-  requireSameDatabase,
-  slotsScript,
-} from '../client/server-checks.js';
+import { detectHashSlots, evictionRisks, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
 
 const SNAPSHOTS_ONLY = {
   setting: 'neither an append-only file nor a replica',
   fix: `Follow ${section('Turning on appendonly', 'guides/production.md')}, because a restart with that setting alone deletes all keys`,
 };
+
+const LOST_REPLICA = {
+  setting: 'lost its replica, and has no append-only file',
+  fix: `Restore the replica, or follow ${section('Turning on appendonly', 'guides/production.md')}`,
+};
+
+/** This many keys miss a primary that has 1 % of the slots with a probability of 1 in 30,000. */
+const SAMPLED_KEYS = 1_024;
+
+/** What one primary is set up to lose. */
+interface Findings {
+  readonly risks: readonly string[];
+  /** The risks that follow from an incident, during which instances must still start. */
+  readonly incidents: readonly string[];
+}
 
 /** What the lock store and the record store do differently. */
 interface StoreProfile {
@@ -30,8 +39,8 @@ interface StoreProfile {
   readonly batch: BatchScript;
   /** What the names of all keys of the store start with. */
   readonly keyStart: string;
-  /** The name of a key that the store's Redis user may access. */
-  readonly probeName: string;
+  /** Returns the name in Redis of a key that the store's user may access. */
+  readonly nameOf: (key: string) => string;
   readonly warn: (warning: string) => void;
 }
 
@@ -50,7 +59,7 @@ export class RedisServer {
     this.subscriptions = new Subscriptions(connection, {
       timeout,
       pollInterval,
-      key: profile.probeName,
+      key: profile.nameOf('probe'),
       warn: profile.warn,
     });
   }
@@ -87,11 +96,10 @@ export class RedisServer {
     return `${describeClient(this.driver)}, prefix "${this.settings.prefix}"`;
   }
 
-  /** @param nameOf returns the name in Redis of a key that the store's user may access */
-  detectHashSlots(nameOf: (key: string) => string): Promise<void> {
+  detectHashSlots(): Promise<void> {
     return detectHashSlots(
       this.driver,
-      (keys) => this.connection.run(slotsScript, keys.map(nameOf), []),
+      (keys) => this.connection.run(slotsScript, keys.map(this.profile.nameOf), []),
       'Pass a Cluster of ioredis or iovalkey, or the result of createCluster() of node-redis, as the client.',
     );
   }
@@ -103,34 +111,46 @@ export class RedisServer {
   }
 
   /**
-   * Returns warnings about server settings that can cause locks or records to be lost. Empty if the user may not run
-   * INFO.
+   * Checks the settings under which locks or records are lost, as far as the user may run INFO. Returns the warnings.
    *
-   * @throws LockStoreError if INFO gets no reply
+   * @throws LockOptionsError if such a setting is not accepted
+   * @throws LockStoreError if the server is a replica, or INFO gets no reply
    */
-  async warnings(): Promise<string[]> {
-    const { connection } = this;
-    const { keeps, probeName } = this.profile;
-    const info = (section: string) => readInfo(connection, probeName, section);
-    const [memory, replication, persistence] = await Promise.all([
-      info('memory'),
-      info('replication'),
-      keeps === 'records' ? info('persistence') : '',
+  async check(): Promise<readonly string[]> {
+    const { driver, settings, profile } = this;
+    const probe = profile.nameOf('probe');
+    const others = new Map<string | undefined, string>();
+    for (let index = 0; driver.clustered && index < SAMPLED_KEYS; index += 1) {
+      const name = profile.nameOf(`probe:${index}`);
+      others.set(driver.nodeAddress?.(name), name);
+    }
+    others.delete(driver.nodeAddress?.(probe));
+    const findings = await Promise.all([
+      this.#examine(probe),
+      // A cluster serves its other slots while a primary is down.
+      ...[...others.values()].map((name) => this.#examine(name).catch((): Findings => ({ risks: [], incidents: [] }))),
     ]);
-    const eviction = evictionWarning(memory, connection.address, keeps);
-    const warnings = eviction === undefined ? [] : [eviction];
-    const replicas = Number(infoField(replication, 'connected_slaves'));
-    if (replicas > 0 && keeps === 'locks' && !this.settings.isFailoverAcknowledged) {
-      const fix = replicas === 1 ? 'Add a second replica, because a failover leaves one fewer, and then set' : 'Set';
-      warnings.push(
-        `redis at ${connection.address} has ${replicas} ${replicas === 1 ? 'replica' : 'replicas'} and replicates asynchronously, so a failover ` +
-          `may lose a granted lock. ${fix} waitReplicas: { count: 1 } to have a replica confirm each lock, or set waitReplicas: false to accept this risk.`,
-      );
-    }
-    if (replicas === 0 && infoField(persistence, 'aof_enabled') === '0') {
-      warnings.push(crashRisk(`redis at ${connection.address}`, keeps, SNAPSHOTS_ONLY));
-    }
-    return warnings;
+    await this.connection.requirePrimary(probe);
+    const risks = findings.flatMap((each) => each.risks);
+    const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
+    return [...checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords'), ...incidents];
+  }
+
+  /** Examines the primary that serves the key `name`. */
+  async #examine(name: string): Promise<Findings> {
+    const { keeps } = this.profile;
+    const address = this.driver.nodeAddress?.(name) ?? this.driver.address;
+    const sections = keeps === 'records' ? ['memory', 'replication', 'persistence'] : ['memory'];
+    const info = (await Promise.all(sections.map((each) => readInfo(this.connection, name, each)))).join('\n');
+    const risks = evictionRisks(info, address, keeps);
+    const isOnlyCopy = infoField(info, 'aof_enabled') === '0' && infoField(info, 'connected_slaves') === '0';
+    if (keeps === 'locks' || !isOnlyCopy) return { risks, incidents: [] };
+    // A server that has had a replica, or has been one, counts the bytes of its writes. The count outlasts the backlog.
+    const hasReplicated = ['repl_backlog_active', 'master_repl_offset'].some(
+      (each) => Number(infoField(info, each)) > 0,
+    );
+    const risk = crashRisk(`redis at ${address}`, keeps, hasReplicated ? LOST_REPLICA : SNAPSHOTS_ONLY);
+    return hasReplicated ? { risks, incidents: [risk] } : { risks: [...risks, risk], incidents: [] };
   }
 
   async close(): Promise<void> {

@@ -189,11 +189,11 @@ class RedisResources implements ClientResources {
       keeps: 'locks',
       batch: lockBatch,
       keyStart: names.start,
-      probeName: names.lock('probe'),
+      nameOf: (key: string) => names.lock(key),
       warn,
     } as const;
     return RedisServer.open(settings, profile, opening, async (server) => {
-      await server.detectHashSlots((key) => names.lock(key));
+      await server.detectHashSlots();
       const resources = new RedisResources(server, settings, new RedisKeys(settings.prefix, server.driver));
       await resources.#probe();
       await resources.wakeUps.subscribe(resources.keys.wake);
@@ -205,7 +205,7 @@ class RedisResources implements ClientResources {
     const { keys, server } = this;
     const notifiedLocks = new RedisLocks(server.connection, keys, () => this.#notified);
     await probe(this.locks, notifiedLocks, (key) => server.requireSameDatabase(keys.lock(key)));
-    this.warnings = await server.warnings();
+    this.warnings = await server.check();
   }
 
   async close(reason: unknown): Promise<void> {
