@@ -6,6 +6,7 @@ import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { inProduction } from '../../support/stores/in-production.js';
 import { request, take } from '../../support/stores/requests.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../support/test-engine.js';
@@ -162,6 +163,16 @@ describe('open()', () => {
       expect(await logOfStart(version)).toEqual([expect.stringMatching(warning)]);
     },
   );
+
+  it('refuses such a version outside development and tests, unless the risk is accepted', async () => {
+    inProduction(ends);
+    await expect(open({ client: clientOf('3.5.12') })).rejects.toMatchObject({
+      code: 'LOCK_OPTIONS',
+      message: expect.stringMatching(/has version 3\.5\.12.*Upgrade every member.*allowDataLoss/),
+    });
+    expect((await open({ client: clientOf('3.5.12'), allowDataLoss: true })).warnings).toEqual([]);
+    await open({ client: clientOf('3.5.13') });
+  });
 
   it.each(['3.4.31', '3.5.13', '3.5.100', '3.6.0', '3.10.0', '4.0.0'])('does not warn of etcd %s', async (version) => {
     expect(await logOfStart(version)).toEqual([]);

@@ -7,6 +7,7 @@ import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { ReplicatedMysql } from '../../../tools/servers/replicated-mysql.js';
 import { cleanUps, expectOutcome, type Database, type Outcome } from './sql-settings.js';
 import { cliOutput } from '../../support/cli.js';
+import { inProduction } from '../../support/stores/in-production.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 
 const pair = await ReplicatedMysql.start();
@@ -83,6 +84,19 @@ it.each(Object.entries(SETTINGS))('works, or is refused by name, with %s', async
   await expectOutcome(database, outcome);
 
   await pair.catchUp();
+});
+
+it.each([mysqlStore, mysqlRecords])('%p refuses a delayed flush of the log, unless it is accepted', async (create) => {
+  await configure('innodb_flush_log_at_trx_commit = 0');
+  inProduction(cleanUps);
+  const [refusing, accepting] = [create(options), create({ ...options, allowDataLoss: true })];
+  cleanUps.push(() => Promise.all([refusing.close(), accepting.close()]));
+
+  await expect(refusing.open()).rejects.toMatchObject({
+    code: LockErrorCode.Options,
+    message: expect.stringMatching(/has innodb_flush_log_at_trx_commit = 0.*Set it to 1.*allowDataLoss/),
+  });
+  await accepting.open();
 });
 
 it('refuses statement-based logging before it has created a table, and does not retry', async () => {
