@@ -30,7 +30,7 @@ export async function findObject(
  * privilege only if something is missing.
  *
  * @param query must not run in a transaction of the application
- * @param onCreated receives a description of the objects that were missing, once they have been created
+ * @param beforeCreate receives the missing objects and may throw. Its result is called once they have been created
  * @throws LockOptionsError that names the object and the fix
  */
 export async function ensureTables(
@@ -38,7 +38,7 @@ export async function ensureTables(
   query: Query,
   user: TableUser,
   { createTable, address }: { readonly createTable: boolean; readonly address: string },
-  onCreated?: (objects: string) => void,
+  beforeCreate?: (names: readonly string[], description: string) => () => void,
 ): Promise<void> {
   const { set } = user;
   const objects = ddl.objects(set);
@@ -58,8 +58,9 @@ export async function ensureTables(
   if (missing.length > 0) {
     const problem = `cannot find ${at(missing)}`;
     if (!createTable) throw tableError(user, 'missing', `${problem}, and createTable is false`);
+    const onCreated = beforeCreate?.(missing.map(({ name }) => name), at(missing));
     for (const text of ddl.create(set, missing)) await explained(query(text), `${problem}, and CREATE failed`);
-    onCreated?.(at(missing));
+    onCreated?.();
     // An event trigger may have changed the new tables.
     for (const object of missing) await findObject(ddl, query, user, object);
   }

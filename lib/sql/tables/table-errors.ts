@@ -1,6 +1,5 @@
 import type { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
-import { section } from '../../utils/pages.js';
 import type { TableFault, TableSet } from './declaration.js';
 
 /** The user of a set of tables, for error messages. */
@@ -31,19 +30,6 @@ export function tableError(user: TableUser, fault: TableFault, problem: string, 
       ? `If the table belongs to other code, set the option table to another name. Otherwise, make it match ${source}`
       : `In a migration, run the statements of ${source}`;
   return optionError(user.callSite, `${problem}. ${fix}${note}`, cause);
-}
-
-/** Creates the warning of a store that has created `objects` again after its start-up. */
-export function recreatedWarning({ callSite, set }: TableUser, objects: string): string {
-  const consequence =
-    set.feature === 'locks'
-      ? 'Locks and queues in a dropped table are lost, so a held key can be granted to a second holder'
-      : 'Records in a dropped table are lost, so a completed call can run again';
-  return (
-    `${callSite} has recreated ${objects}, which disappeared while the store was running. ${consequence}. ` +
-    "The likely cause is an ORM's schema tool or generated migration, which drops tables that have no entity. " +
-    `To exclude them, see ${section('Schema tools', 'guides/sql-libraries.md')}.`
-  );
 }
 
 function shellWord(value: string): string {

@@ -26,8 +26,7 @@ export interface SqlServerOptions extends DataLossOptions {
    */
   readonly table?: string | undefined;
   /**
-   * Whether to create missing tables, at start-up and if they are dropped later. If `false`, run `postgresSchema()` or
-   * `mysqlSchema()` in a migration.
+   * Whether to create missing tables at start-up. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
    *
    * @default true
    */

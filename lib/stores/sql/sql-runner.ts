@@ -1,8 +1,9 @@
 import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
 import type { LockTables } from '../../sql/table-names.js';
 import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
-import { recreatedWarning, type TableUser } from '../../sql/tables/table-errors.js';
+import type { TableUser } from '../../sql/tables/table-errors.js';
 import { checkRisks, crashRisk } from '../common/data-loss.js';
+import { checkRecreation } from './dropped-tables.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
 import type { SqlServer } from './sql-server.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
@@ -15,7 +16,7 @@ const MAX_ATTEMPTS = 20;
 
 /**
  * Runs the statements of a store on any free connection, in autocommit mode and outside the application's transactions.
- * It sets up their tables, and restores them with a warning if they are dropped later.
+ * It sets up their tables, and examines them again when a statement fails because of them.
  */
 export class SqlRunner {
   /** The problems in the server's settings that {@link setUp} has found. */
@@ -129,16 +130,21 @@ export class SqlRunner {
 
   #ensureTables(user: TableUser): Promise<void> {
     const { server } = this;
-    const onCreated = this.#verified && ((objects: string) => this.warn(recreatedWarning(user, objects)));
+    const beforeCreate =
+      this.#verified &&
+      ((names: readonly string[], description: string) => {
+        const warning = checkRecreation(user, { names, description }, server.settings);
+        return () => this.warn(warning);
+      });
     return this.use(
       { priority: 'release' },
-      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, onCreated),
+      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, beforeCreate),
       (error) => server.isConflict(error),
     );
   }
 
   /**
-   * Examines the tables after a statement has failed because of them, and creates missing ones if `createTable` is set.
+   * Examines the tables after a statement has failed because of them, and creates the missing ones that it may.
    *
    * @returns whether the statement can be repeated
    * @throws LockStoreError that names the object and the fix

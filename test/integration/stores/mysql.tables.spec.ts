@@ -92,7 +92,7 @@ describe.each(STORES)('the store for %j', (variant) => {
     await migrate(`DROP TABLE ${created.join()}`);
     await Promise.all([feature.use(), feature.use(), feature.use()]);
     expect(await tables()).toEqual(created);
-    expect(feature.warnings).toEqual([recreated(variant.feature, table)]);
+    expect(feature.warnings).toEqual([recreated(table)]);
   });
 
   it('reports a drop as an outage with createTable: false, until the advised command is run', async () => {

@@ -7,6 +7,7 @@ import {
   postgresRecords,
   postgresSchema,
   postgresStore,
+  type PostgresRecordsOptions,
   type SchemaOptions,
 } from '../../../lib/stores/sql/postgres/index.js';
 import { lockInTransaction, onceInTransaction } from '../../../lib/transaction/index.js';
@@ -14,11 +15,13 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { binary, hasServer } from '../../../tools/servers/binaries.mjs';
 import { hostedPostgres, printedSchema } from '../../support/stores/hosted-sql.js';
+import { inProduction } from '../../support/stores/in-production.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { until } from '../../support/time.js';
 import {
   advisedArguments,
+  expectDropRefused,
   inTransaction,
   locks,
   records,
@@ -44,7 +47,11 @@ async function connect(role: string): Promise<pg.Client> {
   return client;
 }
 
-function featureOf(variant: Variant, role: string, more: { schema?: string; createTable?: boolean } = {}): Feature {
+function featureOf(
+  variant: Variant,
+  role: string,
+  more: Pick<PostgresRecordsOptions, 'schema' | 'createTable' | 'allowDataLoss'> = {},
+): Feature {
   const names = { table, ...more };
   const options = { ...TIMEOUTS, connection: urlOf(role), ...names };
   const create = (): Feature => {
@@ -190,6 +197,14 @@ describe.each(FEATURES)('%j', (variant) => {
   });
 });
 
+it('restores the queue, the sequence and the function in production too, because they hold no grant', async () => {
+  inProduction(cleanUps);
+  const feature = await started(STORES[0], 'migrator');
+  await migrate(`DROP TABLE ${table}_waiter; DROP SEQUENCE ${table}_fence; DROP FUNCTION ${table}_next_token`);
+  await feature.use();
+  expect(feature.warnings).toEqual([recreated(`${table}_waiter`)]);
+});
+
 describe.each(STORES)('the store for %j', (variant) => {
   it('creates closed objects, and restores each of them with a warning after a drop', async () => {
     const feature = await started(variant, 'migrator');
@@ -200,10 +215,18 @@ describe.each(STORES)('the store for %j', (variant) => {
       await migrate(`DROP ${kind} ${name}`);
       await feature.use();
       expect(await objects()).toHaveLength(created.length);
-      expected.push(recreated(variant.feature, /(\w+)(\(.*)?$/.exec(name)![1]!));
+      expected.push(recreated(/(\w+)(\(.*)?$/.exec(name)![1]!));
       expect(feature.warnings).toEqual(expected);
       await expectClosed();
     }
+  });
+
+  it('refuses calls after the drop of its table outside development and tests', async () => {
+    inProduction(cleanUps);
+    await expectDropRefused(
+      (options) => started(variant, 'migrator', options),
+      () => migrate(`DROP TABLE ${table}`),
+    );
   });
 
   it('reports a drop as an outage with createTable: false, until the advised command is run', async () => {

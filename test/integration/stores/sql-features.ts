@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { expect } from '@jest/globals';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
-import { detailOf } from '../../../lib/core/errors/index.js';
+import { detailOf, LockErrorCode } from '../../../lib/core/errors/index.js';
+import type { DataLossOptions } from '../../../lib/stores/common/data-loss.js';
 import { take } from '../../support/stores/requests.js';
 
 /** One user of tables, connected as some role. */
@@ -27,9 +28,28 @@ function warningsOf(store: LockStore | RecordStore): readonly string[] {
 }
 
 /** Matches the warning of a store that has recreated an object. */
-export function recreated(feature: string, name: string): unknown {
-  const consequence = feature === 'locks' ? 'granted to a second holder' : 'can run again';
-  return expect.stringMatching(new RegExp(`has recreated .*${name}.*${consequence}.*schema tool`));
+export function recreated(name: string): unknown {
+  return expect.stringMatching(new RegExp(`has recreated .*${name}.*schema tool`));
+}
+
+/** Expects that a running store grants nothing from an empty table, until another instance has created one. */
+export async function expectDropRefused(
+  start: (options?: DataLossOptions) => Promise<Feature>,
+  drop: () => unknown,
+): Promise<void> {
+  const running = await start();
+  await drop();
+  for (let call = 0; call < 2; call += 1) {
+    await expect(running.use()).rejects.toMatchObject({
+      code: LockErrorCode.Store,
+      message: expect.stringMatching(/disappeared .* (granted|run) again.*restart an instance.*allowDataLoss/),
+    });
+  }
+  const accepting = await start({ allowDataLoss: true });
+  await running.use();
+  await drop();
+  await accepting.use();
+  expect(accepting.warnings).toEqual([expect.stringMatching(/has recreated .* (granted|run) again/)]);
 }
 
 export function locks(store: LockStore): Feature {

@@ -4,10 +4,20 @@ import Database from 'better-sqlite3';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { onceInTransaction } from '../../../lib/transaction/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
 import { failureOf } from '../../support/failure.js';
 import { printedSchema } from '../../support/stores/hosted-sql.js';
+import { inProduction } from '../../support/stores/in-production.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
-import { advisedArguments, locks, records, recreated, type Feature } from './sql-features.js';
+import {
+  advisedArguments,
+  expectDropRefused,
+  locks,
+  records,
+  recreated,
+  startAndUse,
+  type Feature,
+} from './sql-features.js';
 
 const table = 'mine';
 let backend: SqliteBackend;
@@ -24,12 +34,22 @@ afterEach(async () => {
   backend.stop();
 });
 
+const cleanUps = useCleanUps();
+
 const runAdvised = async (error: unknown) => database.exec(await printedSchema(...advisedArguments(error)));
 
 describe.each([
-  ['locks', (createTable: boolean) => locks(sqliteStore({ filename: backend.filename, table, createTable }))],
-  ['records', (createTable: boolean) => records(sqliteRecords({ filename: backend.filename, table, createTable }))],
-])('%s', (name, create) => {
+  [
+    'locks',
+    (createTable: boolean, more = {}) =>
+      locks(sqliteStore({ filename: backend.filename, table, createTable, ...more })),
+  ],
+  [
+    'records',
+    (createTable: boolean, more = {}) =>
+      records(sqliteRecords({ filename: backend.filename, table, createTable, ...more })),
+  ],
+])('%s', (_name, create) => {
   it.each([
     ['a dropped table', () => database.exec(`DROP TABLE ${table}`)],
     ['a deleted file', () => ['', '-wal', '-shm'].forEach((suffix) => rmSync(backend.filename + suffix))],
@@ -38,7 +58,17 @@ describe.each([
     await feature.start();
     drop();
     await Promise.all([feature.use(), feature.use(), feature.use()]);
-    expect(feature.warnings).toEqual([recreated(name, table)]);
+    expect(feature.warnings).toEqual([recreated(table)]);
+  });
+
+  it('refuses calls after the drop of its table outside development and tests', async () => {
+    inProduction(cleanUps);
+    const start = (options?: object): Promise<Feature> => {
+      const created = create(true, options);
+      cleanUps.push(() => created.close());
+      return startAndUse(created);
+    };
+    await expectDropRefused(start, () => database.exec(`DROP TABLE ${table}`));
   });
 
   it('advises the command that creates its tables, at start-up and after a drop', async () => {

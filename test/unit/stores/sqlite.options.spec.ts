@@ -22,6 +22,7 @@ describe('the options of sqliteStore()', () => {
       pollInterval: 20,
       commandTimeout: 1_000,
       journalMode: 'wal',
+      allowDataLoss: false,
     });
   });
 

@@ -2,10 +2,11 @@ import { realpathSync, statSync } from 'node:fs';
 import { detailOf, isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
-import { recreatedWarning, tableError } from '../../../sql/tables/table-errors.js';
+import { tableError } from '../../../sql/tables/table-errors.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { Lifecycle } from '../../common/lifecycle.js';
+import { checkRecreation } from '../dropped-tables.js';
 import { Checkpoints, hasWalResetBug } from './checkpoints.js';
 import {
   closeQuietly,
@@ -173,15 +174,16 @@ export class SqliteConnection<Table> {
       const transaction = transactionsOf(database);
       const prepared = transaction(() => {
         const isRunning = this.#lifecycle.current !== undefined;
-        const dropped = isRunning ? objects.filter(({ name }) => !hasTable(database, name)) : [];
+        const names = isRunning && createTable ? objects.map(({ name }) => name).filter((name) => !hasTable(database, name)) : [];
+        const description = `${names.map((name) => `"${name}"`).join(', ')} in ${filename}`;
+        const warning = names.length > 0 && checkRecreation(user, { names, description }, this.settings);
         // In the same transaction, so that nothing is created if an unrelated table has the same name.
         if (createTable) for (const text of sqliteDdl.create(set, objects)) database.exec(text);
         for (const { name, columns } of objects)
           database.prepare(`SELECT ${Object.keys(columns).join()} FROM "${name}"`);
-        return { table: new this.Table(database, tables, transaction), dropped };
+        return { table: new this.Table(database, tables, transaction), warning };
       });
-      const names = prepared.dropped.map(({ name }) => `"${name}"`);
-      if (names.length > 0) this.warn(recreatedWarning(user, `${names.join(', ')} in ${filename}`));
+      if (prepared.warning) this.warn(prepared.warning);
       return prepared.table;
     } catch (error) {
       if (resultCode(error) !== 'SQLITE_ERROR') throw error;

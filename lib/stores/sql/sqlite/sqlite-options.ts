@@ -12,10 +12,11 @@ import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/execut
 import { isSqliteDatabase } from '../../../sql/libraries/sqlite.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
 import { show } from '../../../utils/show.js';
+import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
 
 /** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */
-export interface SqliteStoreOptions {
+export interface SqliteStoreOptions extends DataLossOptions {
   /**
    * The path of the database file, absolute or relative to the working directory. The file is created if it is missing;
    * its directory must exist.
@@ -123,6 +124,7 @@ const RULES = {
   pollInterval: rules.durationOr(20, 1),
   commandTimeout: rules.durationOr(1_000, 1),
   journalMode: rules.withDefault('wal', rules.oneOf('wal', 'keep')),
+  ...DATA_LOSS_RULES,
 } satisfies RulesFor<SqliteStoreOptions>;
 
 export interface SqliteSettings extends Omit<Values<typeof RULES>, 'filename' | 'database' | 'table'> {

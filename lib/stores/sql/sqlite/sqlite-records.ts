@@ -15,7 +15,7 @@ import { describeTable, readSqliteOptions, type SqliteStoreOptions } from './sql
 /** The options of {@link sqliteRecords}. */
 export type SqliteRecordsOptions = Pick<
   SqliteStoreOptions,
-  'filename' | 'database' | 'driver' | 'table' | 'createTable' | 'commandTimeout' | 'journalMode'
+  'filename' | 'database' | 'driver' | 'table' | 'createTable' | 'commandTimeout' | 'journalMode' | 'allowDataLoss'
 >;
 
 interface Row {
