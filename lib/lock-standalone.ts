@@ -1,6 +1,6 @@
 import { Logger, type LoggerService } from '@nestjs/common';
 import { GracePeriod, untilFinished } from './core/engine/grace-period.js';
-import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
+import { requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
 import { closeRuntime, startRuntime } from './lock-startup.js';
@@ -41,7 +41,6 @@ export async function createLockService(options: StandaloneLockOptions): Promise
   const { logger: given = new Logger('LockService'), ...moduleOptions } = options;
   const logger = given !== false && loggerRule(given, 'logger', CALL_SITE);
   const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
-  if (logger) for (const warning of durationUnitWarnings(moduleOptions, CALL_SITE)) logger.warn(warning);
   return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout, logger);
 }
 

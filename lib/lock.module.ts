@@ -1,6 +1,6 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
-import { durationUnitWarnings, requireOptions, rules } from './core/options/index.js';
+import { requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import {
   resolveModuleOptions,
@@ -88,7 +88,6 @@ async function start(
   binder: InterceptorBinder,
 ): Promise<LockRuntime> {
   const options = resolveModuleOptions(given);
-  for (const warning of durationUnitWarnings(given, 'LockModule')) logger.warn(warning);
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);

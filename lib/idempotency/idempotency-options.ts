@@ -7,6 +7,7 @@ import { checkFingerprint } from '../core/fingerprint.js';
 import {
   hasMethod,
   isObject,
+  isUnclearLease,
   nested,
   optionError,
   readOptions,
@@ -300,20 +301,22 @@ export function readCallOptions(
   defaults: CallSettings,
   given: IdempotencyOptions,
   callSite: string,
-  ownNames: readonly string[] = ['signal'],
+  { ownNames = ['signal'], isCall = true } = {},
 ): CallSettings {
   const { fingerprint: _, signal, serialize, deserialize, ...options } = given;
   checkCodec({ serialize, deserialize }, callSite);
   SIGNAL(signal, 'signal', callSite);
   if (Object.keys(options).length === 0) return defaults;
-  const shape = { callSite, example: CALL_EXAMPLE };
+  const shape = { callSite, example: CALL_EXAMPLE, isCall };
   refuseUnknown(options, shape, [...Object.keys(CALL_RULES), 'fingerprint', 'serialize', 'deserialize', ...ownNames]);
   const read = readOptions(shape, CALL_RULES, options);
-  const set = Object.entries(options).flatMap(([name, value]) => ((value as unknown) === undefined ? [] : [name]));
+  const set = Object.entries(options).flatMap(([name, value]: [string, unknown]) =>
+    value === undefined || isUnclearLease(name, value) ? [] : [name],
+  );
   return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
 }
 
 /** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
-  readCallOptions({} as CallSettings, given, callSite, ['name', 'shared', 'scope']);
+  readCallOptions({} as CallSettings, given, callSite, { ownNames: ['name', 'shared', 'scope'], isCall: false });
 }

@@ -2,14 +2,13 @@ import {
   ConfigurableModuleBuilder,
   Inject,
   Injectable,
-  Logger,
   Module,
   type DynamicModule,
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { durationUnitWarnings, optionError } from '../core/options/index.js';
+import { optionError } from '../core/options/index.js';
 import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
@@ -38,8 +37,6 @@ import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
 import { contextInServiceError, refuseUnscopedHeader } from './operation.js';
 import { refuseUncoveredRoutes } from './write-routes.js';
-
-const logger = new Logger('IdempotencyModule');
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'IdempotencyService of IdempotencyModule.forRoot()';
@@ -105,7 +102,6 @@ function configuredProviders(): Provider[] {
       useFactory: (options: IdempotencyModuleOptions, ref: IdempotencyRuntimeRef, shutdown: Shutdown) =>
         ref.start(async () => {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
-          for (const warning of durationUnitWarnings(options, 'IdempotencyModule')) logger.warn(warning);
           shutdown.join({
             module: 'IdempotencyModule',
             begin: () => runtime.beginShutdown(),

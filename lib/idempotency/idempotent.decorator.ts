@@ -1,15 +1,15 @@
-import { Logger, StreamableFile } from '@nestjs/common';
+import { StreamableFile } from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable } from 'rxjs';
-import { NameTemplate, readsRequest, type MethodInfo } from '../core/keys/index.js';
-import { durationUnitWarnings, isObject, optionError, requireOptions, rules } from '../core/options/index.js';
+import { readsRequest, type MethodInfo } from '../core/keys/index.js';
+import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { addRecordLease, locksOf } from '../nest/lock-metadata.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
 import { injectRuntimeRef } from '../nest/runtime-ref.js';
-import { show } from '../utils/show.js';
+import { show, showKey } from '../utils/show.js';
 import { SCOPE_RULE, type IdempotencyScope } from './caller.js';
 import type { HeaderKey } from './header-key.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
@@ -73,8 +73,6 @@ interface Use {
   readonly isOfController?: boolean;
 }
 
-const logger = new Logger('IdempotencyModule');
-
 const EXAMPLE_USES = "@Idempotent('pay:<callback.id>') or, for a key that the client sends, @Idempotent(header(…))";
 
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
@@ -111,7 +109,7 @@ export function Idempotent(
 ): RefusesVoid & MethodDecorator;
 export function Idempotent(key: Key | false, options: IdempotentOptions = {}): unknown {
   refuseBareUse(EXAMPLE_USES, key);
-  const use = `@Idempotent(${typeof key === 'string' || key === false ? show(key) : '…'})`;
+  const use = `@Idempotent(${typeof key === 'string' || key === false ? showKey(key) : '…'})`;
   return (target: object, name: string | symbol, descriptor: PropertyDescriptor): void => {
     if (typeof target === 'function' && (name as unknown) === undefined) {
       decorateController(target, key, options);
@@ -151,7 +149,6 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   const { key, options, callSite } = use;
   const method = descriptor.value as Method;
   const given = readDecoratorOptions(options, callSite);
-  for (const warning of durationUnitWarnings(options, callSite)) logger.warn(warning);
   const info = methodInfo(target, name, method, callSite);
   checkUse(key, info);
   refuseStreams(target, name, method, use);
@@ -207,17 +204,11 @@ function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
   };
 }
 
-function checkUse(key: unknown, { method, arity = method.length, callSite }: MethodInfo): void {
+function checkUse(key: unknown, { method, callSite }: MethodInfo): void {
   if (idempotentMethodOf(method))
     throw optionError(callSite, 'the method has this decorator twice. Move one to a service method');
   if (key === undefined || (isObject(key) && !isHeaderKey(key) && !Array.isArray(key)))
     throw optionError(callSite, `the first argument is ${show(key)}, but must be the key. Write ${EXAMPLE_USES}`);
-  if (typeof key === 'string' && !NameTemplate.dependsOnCall(key) && arity > 0) {
-    throw optionError(
-      callSite,
-      'the key has no <…> that depends on the call, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
-    );
-  }
 }
 
 function refuseStreams(target: object, name: string | symbol, method: Method, { callSite, isOfController }: Use): void {

@@ -86,7 +86,7 @@ export function readTransactionOptions(
     table: tables,
     schema = schemaName(librarySchema, 'the schema of tx', callSite),
     ...settings
-  } = readOptions({ callSite, example: "{ wait: '5s' }" }, RULES, options);
+  } = readOptions({ callSite, example: "{ wait: '5s' }", isCall: true }, RULES, options);
   if (schema !== undefined && dialect !== 'postgres')
     throw optionError(callSite, 'schema is for PostgreSQL. Leave it out');
   const set = { dialect, feature: 'transaction', tables, schema } as const;

@@ -61,7 +61,7 @@ describe('an injected clock', () => {
 
   it('times the wait, renewal and retention of an idempotent call', async () => {
     const records = memoryRecords({ clock });
-    await start({ imports: [IdempotencyModule.forRoot({ records, clock, lockTtl: HOUR, wait: HOUR, retain: HOUR })] });
+    await start({ imports: [IdempotencyModule.forRoot({ records, clock, lockTtl: HOUR, wait: HOUR, retain: '1h' })] });
     const idempotency = app.get(IdempotencyService);
     const gate = new Gate();
     const first = idempotency.run('k', () => gate.pass().then(() => 'first'));

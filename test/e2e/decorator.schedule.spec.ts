@@ -38,7 +38,7 @@ describe('@nestjs/schedule', () => {
     const runs: number[] = [];
     @Injectable()
     class Job {
-      @DistributedLock('report', { wait: 0, onContended: 'skip', minHold: 500 })
+      @DistributedLock('report', { wait: 0, onContended: 'skip', minHold: '500ms' })
       @Cron(CronExpression.EVERY_SECOND)
       async report(): Promise<void> {
         runs.push(Math.round(Date.now() / 1000));

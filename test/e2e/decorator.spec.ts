@@ -127,7 +127,7 @@ describe('@DistributedLock on a service', () => {
           held.push((await this.locks.inspect('a')) !== undefined);
         }
       }
-      @DistributedLock('a', { wait: 20 })
+      @DistributedLock('a', { wait: '20ms' })
       async same(): Promise<void> {}
       @DistributedLock('b')
       async other(): Promise<void> {

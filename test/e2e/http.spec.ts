@@ -212,7 +212,7 @@ it('aborts the signal of a request that outlasts shutdownTimeout while the serve
     }
   }
   const module = await Test.createTestingModule({
-    imports: [LockModule.forRoot({ store: memoryStore(), shutdownTimeout: 50 })],
+    imports: [LockModule.forRoot({ store: memoryStore(), shutdownTimeout: '50ms' })],
     controllers: [Reports],
   })
     .setLogger(silent)

@@ -175,7 +175,7 @@ describe('the events of run() and of services', () => {
   });
 
   it('report the calls that a shutdown refuses, and at once the one that it leaves running', async () => {
-    const { module, idempotency, events, log } = await start({ shutdownTimeout: 100 });
+    const { module, idempotency, events, log } = await start({ shutdownTimeout: '100ms' });
     const calls = [idempotency.run('k', () => elapse(5_000)), failureOf(idempotency.run('k', down))];
     await elapse(10);
     await module.close();

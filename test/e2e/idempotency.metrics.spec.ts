@@ -90,7 +90,7 @@ it('counts every outcome and every kind of possible duplicate, without LockModul
   await run('b', {}, () => new URLSearchParams());
   await failureOf(run('b'));
   const gate = new Gate();
-  const hung = run('c', { maxHold: 100 }, () => gate.pass());
+  const hung = run('c', { maxHold: '100ms' }, () => gate.pass());
   await gate.reached;
   await failureOf(run('c'));
   await clock.advance(100);

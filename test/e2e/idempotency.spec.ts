@@ -121,7 +121,7 @@ describe('IdempotencyService', () => {
 
   it('keeps the key during a slow callback, and frees the key of a crashed process', async () => {
     const records = memoryRecords();
-    const idempotency = await service({ records, lockTtl: 150 });
+    const idempotency = await service({ records, lockTtl: '150ms' });
     const body = jest.fn(() => elapse(600, 'done'));
     const first = idempotency.run('slow', body);
     await elapse(400);
@@ -142,7 +142,7 @@ describe('IdempotencyService', () => {
       if (cut === 'behind') throw new Error('the reply is lost');
       return done;
     };
-    const idempotency = await service({ records, lockTtl: 150 });
+    const idempotency = await service({ records, lockTtl: '150ms' });
     let runs = 0;
     const body = () => (runs += 1);
     cut = 'before';
@@ -361,7 +361,7 @@ describe('IdempotencyService', () => {
   it('gives a call that lost its lease the result of the call that took over', async () => {
     const records = memoryRecords();
     jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
-    const [one, other] = [await service({ records, lockTtl: 100 }), await service({ records })];
+    const [one, other] = [await service({ records, lockTtl: '100ms' }), await service({ records })];
     const first = one.run('k', () => elapse(300, 'first'));
     await elapse(200);
     expect(await Promise.all([first, other.run('k', () => elapse(3_000, 'second'))])).toEqual(['second', 'second']);
@@ -370,7 +370,7 @@ describe('IdempotencyService', () => {
   it('does not give a call that lost its lease the result of another payload', async () => {
     const records = memoryRecords();
     jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
-    const [one, other] = [await service({ records, lockTtl: 100 }), await service({ records })];
+    const [one, other] = [await service({ records, lockTtl: '100ms' }), await service({ records })];
     const first = one.run('k', { fingerprint: 5 }, () => elapse(300, 'paid 5'));
     await elapse(200);
     const second = other.run('k', { fingerprint: 9 }, () => 'paid 9');
@@ -381,7 +381,7 @@ describe('IdempotencyService', () => {
     using warn = jest.spyOn(Logger.prototype, 'warn');
     const records = memoryRecords();
     jest.spyOn(records, 'extend').mockRejectedValue(new Error('connection lost'));
-    const idempotency = await service({ records, lockTtl: 100 });
+    const idempotency = await service({ records, lockTtl: '100ms' });
     await idempotency.run('k', { fingerprint: 5 }, () => elapse(300, 'first'));
     expect(warn).toHaveBeenCalledWith(LOST_WARNING);
     await elapse(60_000);

@@ -218,7 +218,7 @@ describe('@OnOneInstance with @Cron', () => {
   it.each([2_000, MINUTE - 1_000])(
     'does not repeat a tick after a deploy to an instance that is %d ms behind',
     async (skew) => {
-      const a = await instance('a', [Report], { ttl: 100, maxHold: 100 });
+      const a = await instance('a', [Report], { ttl: '100ms', maxHold: '100ms' });
       await advanceTo(FIRST_TICK + 10);
       await a.close();
       jest.setSystemTime(Date.now() - skew);
@@ -510,7 +510,7 @@ describe('@WithoutOverlapping', () => {
 
   it('skips calls during a run on every instance, whatever the module defaults are', async () => {
     const job = jobWith(WithoutOverlapping());
-    const [a, b] = await pair(job, { maxHold: 100, wait: MINUTE });
+    const [a, b] = await pair(job, { maxHold: '100ms', wait: MINUTE });
     work = () => elapse(2_000);
     const running = a.get(job).run();
     await elapse(1_000);

@@ -437,7 +437,7 @@ describe('campaign()', () => {
   });
 
   it('waits indefinitely, even when wait is explicitly undefined', async () => {
-    const locks = fakeLockService({ wait: 10 });
+    const locks = fakeLockService({ wait: '10ms' });
     const lock = await locks.acquire('x');
     const leads = locks.campaign('x', { wait: undefined } as never, () => 'leads');
     await elapse(50);

@@ -1,5 +1,5 @@
-import { describe, expect, it, jest } from '@jest/globals';
-import { Inject, Injectable, Logger, Module } from '@nestjs/common';
+import { describe, expect, it } from '@jest/globals';
+import { Inject, Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
@@ -13,9 +13,9 @@ import {
   type LockModuleOptions,
   type LockStore,
 } from '../../lib/index.js';
-import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
+import { IdempotencyModule } from '../../lib/idempotency/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { memoryStore } from '../../lib/stores/memory/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
 import { sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
@@ -139,7 +139,7 @@ describe('LockModule', () => {
     const { store, count } = counting(() =>
       reachable ? Promise.resolve() : Promise.reject(new Error('no route to host')),
     );
-    const app = await compile(LockModule.forRoot({ store, lazyConnect: true, wait: 50 }));
+    const app = await compile(LockModule.forRoot({ store, lazyConnect: true, wait: '50ms' }));
     const locks = app.get(LockService);
     expect(count.opened).toBe(0);
     await expect(locks.acquire('k')).rejects.toMatchObject({
@@ -213,7 +213,7 @@ describe('LockModule', () => {
     ],
     [
       'forRootAsync({}) of LockInspectorModule',
-      () => LockInspectorModule.forRootAsync({}),
+      () => LockInspectorModule.forRootAsync({} as never),
       /^LockInspectorModule\.forRootAsync\(\): useFactory is undefined/,
     ],
     [
@@ -324,64 +324,6 @@ describe('LockModule', () => {
     await app.close();
     expect(lines.filter((line) => line.startsWith('The store'))).toEqual([
       expect.stringMatching(/^The store "default" is open: memory\. Its locks are visible to this thread only\.$/),
-    ]);
-  });
-
-  it('warns of durations that look like seconds', async () => {
-    const lines: unknown[] = [];
-    const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation((line: unknown) => void lines.push(line));
-    try {
-      class Jobs {
-        @DistributedLock('job', { ttl: 30, wait: 0, maxHold: '5s' })
-        async run() {}
-      }
-      void Jobs;
-      const app = await compile(
-        LockModule.forRoot({ store: memoryStore(), ttl: '500ms', wait: 5, maxHold: '30' as never }),
-      );
-      await app.close();
-    } finally {
-      warn.mockRestore();
-    }
-    expect(lines).toEqual([
-      "@DistributedLock('job') on Jobs.run: ttl is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
-      "LockModule: wait is 5, which is 5 ms. Write '5s' for seconds, or '5ms' for milliseconds.",
-      "LockModule: maxHold is 30, which is 30 ms. Write '30s' for seconds, or '30ms' for milliseconds.",
-    ]);
-  });
-
-  it('warns of such durations for idempotency, jobs and elections too, unless they have a unit', async () => {
-    using warn = jest.spyOn(Logger.prototype, 'warn').mockReturnValue();
-    @LeaderElection('feed', { ttl: 30 })
-    class Suspicious {
-      @Idempotent('pay:<0>', { retain: 3600, lockTtl: 120 })
-      async pay(_id: string) {}
-
-      @WithoutOverlapping({ ttl: 60, maxHold: 600 })
-      async run() {}
-    }
-    @LeaderElection('feed', { ttl: '30ms' })
-    class Plausible {
-      @Idempotent('pay:<0>', { retain: '3600ms', lockTtl: 1_000 })
-      async pay(_id: string) {}
-
-      @Idempotent('refund:<0>', { retain: 3_600_000 })
-      async refund(_id: string) {}
-
-      @WithoutOverlapping('job')
-      async run() {}
-    }
-    void [Suspicious, Plausible];
-    const app = await compile(IdempotencyModule.forRoot({ records: memoryRecords(), retain: 86_400, wait: 30 }));
-    await app.close();
-    expect(warn.mock.calls.map(([line]) => String(line).split(', which is')[0])).toEqual([
-      "@Idempotent('pay:<0>') on Suspicious.pay: retain is 3600",
-      "@Idempotent('pay:<0>') on Suspicious.pay: lockTtl is 120",
-      '@WithoutOverlapping() on Suspicious.run: ttl is 60',
-      '@WithoutOverlapping() on Suspicious.run: maxHold is 600',
-      '@LeaderElection("feed"): ttl is 30',
-      'IdempotencyModule: retain is 86400',
-      'IdempotencyModule: wait is 30',
     ]);
   });
 

@@ -229,7 +229,7 @@ describe('openTelemetry()', () => {
   it('counts renewals and releases that get no reply', async () => {
     const clock = manualClock();
     await start(openTelemetry(), clock);
-    const lock = await locks.acquire(KEY, { ttl: 90, template: 'r' });
+    const lock = await locks.acquire(KEY, { ttl: '90ms', template: 'r' });
     store.renew = () => Promise.reject(new Error('no reply'));
     await clock.advance(60);
     expect((await values('distributed_lock.renewal_failures', 'r'))[0]?.[0]).toBeGreaterThan(0);
@@ -310,7 +310,7 @@ describe('openTelemetry()', () => {
     await expect(locks.tryAcquire('down')).rejects.toMatchObject({ detail: expect.stringContaining('down') });
     await locks.withLock('r', (lock) => lock.extend('5m'));
     store.renew = () => Promise.reject(new Error('no reply'));
-    await locks.withLock('r', { ttl: 90 }, () => clock.advance(60));
+    await locks.withLock('r', { ttl: '90ms' }, () => clock.advance(60));
     const emitted = new Set((await sdk.points()).map(({ name }) => name));
     expect([...emitted].sort()).toEqual(Object.keys(LOCK_METRICS).sort());
     const points = await sdk.points();

@@ -228,12 +228,6 @@ describe.each(Object.entries(CONFIGURABLE))('the options of %s', (_, start) => {
   });
 });
 
-it('a startupTimeout that was probably meant as seconds causes a warning', async () => {
-  const logger = new ErrorLog();
-  await CONFIGURABLE['LockModule']!(new Server(0), logger, { startupTimeout: 120 });
-  expect(logger.warnings).toContainEqual(expect.stringContaining('startupTimeout is 120, which is 120 ms'));
-});
-
 it.each([
   ['LockModule', (server: Server) => LockModule.forRoot({ store: server.locks() })],
   ['IdempotencyModule', (server: Server) => IdempotencyModule.forRoot({ records: server.records() })],

@@ -31,7 +31,7 @@ const INSERT = 'INSERT INTO effect (callback, answer) VALUES ($1, $2)';
 
 @Injectable()
 class Payments {
-  @Idempotent('payment:<callback>', { lockTtl: 500 })
+  @Idempotent('payment:<callback>', { lockTtl: '500ms' })
   async byDecorator(callback: string): Promise<string> {
     const answer = randomUUID();
     await sleep(random.between(0, 20));

@@ -74,12 +74,12 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
 
 test.each([
   ['sqlite', { filename: '/missing/locks.db', driver: 'better-sqlite3' }],
-  ['redis', { url: 'redis://127.0.0.1:1', connectTimeout: 50 }],
+  ['redis', { url: 'redis://127.0.0.1:1', connectTimeout: '50ms' }],
   ['postgres', { connection: 'postgres://127.0.0.1:1/locks' }],
   ['mysql', { connection: 'mysql://127.0.0.1:1/locks' }],
-  ['mongodb', { url: 'mongodb://127.0.0.1:1/locks', connectTimeout: 50 }],
-  ['etcd', { hosts: 'http://127.0.0.1:1', connectTimeout: 50 }],
-  ['zookeeper', { connectionString: '127.0.0.1:1', connectTimeout: 50 }],
+  ['mongodb', { url: 'mongodb://127.0.0.1:1/locks', connectTimeout: '50ms' }],
+  ['etcd', { hosts: 'http://127.0.0.1:1', connectTimeout: '50ms' }],
+  ['zookeeper', { connectionString: '127.0.0.1:1', connectTimeout: '50ms' }],
 ])('the CommonJS build of %s loads its client, and fails only to connect', (name, options) => {
   const script = `
     const store = require('./dist/cjs/${name}.js').${name}Store(${JSON.stringify(options)});

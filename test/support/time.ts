@@ -40,3 +40,6 @@ export class Gate {
     this.#open();
   }
 }
+
+/** Gives milliseconds their unit, without which a short duration may be taken for seconds. */
+export const inMs = (ms: number): string | number => (ms === Infinity ? ms : `${ms}ms`);

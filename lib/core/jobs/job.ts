@@ -1,6 +1,6 @@
 import 'reflect-metadata';
 import { section } from '../../utils/pages.js';
-import { checkKey, checkText, NameTemplate } from '../keys/index.js';
+import { checkKey, checkText, declaredName, NameTemplate } from '../keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from '../options/index.js';
 import type { CronJobLike } from './cron-internals.js';
 import { cronTick, tickAt, type Tick } from './tick.js';
@@ -10,9 +10,10 @@ export interface JobOptions {
   /**
    * The job's key. Default: `Class.method`, with the class that declares the method. Set it for a job that must not run
    * twice: renaming or minifying the class changes the default, and both versions then run the job during a deploy. If
-   * a class is provided several times, distinguish its instances with a property, as in `'sync:<this.region>'`.
+   * a class is provided several times, distinguish its instances with a property, as in `'sync:<this.region>'`. An
+   * arrow function, which is called once, returns a key whose text only looks like the placeholder of another tool.
    */
-  readonly key?: string;
+  readonly key?: string | (() => string);
   /** The name of the store, if the module has several. */
   readonly store?: string;
 }
@@ -51,15 +52,17 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
   readonly template?: string;
 }
 
-/** The validated options of a job. Durations are in ms. */
+/** The validated options of a job. */
 export interface JobSettings {
   /** Where the job is defined, for error messages. */
   readonly name: string;
   readonly key: string;
   readonly store: string | undefined;
   readonly template: string | undefined;
+  /** In ms. */
   readonly onOneInstance: { readonly maxClockSkew: number; readonly maxDelay: number } | undefined;
-  readonly withoutOverlapping: { readonly ttl: number | undefined; readonly maxHold: number | undefined } | undefined;
+  /** With the units that were given, because the lock reads them again. */
+  readonly withoutOverlapping: Pick<WithoutOverlappingOptions, 'ttl' | 'maxHold'> | undefined;
 }
 
 export type JobKind = 'onOneInstance' | 'withoutOverlapping';
@@ -89,15 +92,16 @@ const RUN_JOB_RULES = {
 export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: Tick } {
   const callSite = 'runJob()';
   const key = checkKey(givenKey, callSite);
-  const options = readOptions({ callSite, example: '{ tick: cronJob }' }, RUN_JOB_RULES, given);
-  const { tick, store, template, ttl, maxHold } = options;
+  const options = readOptions({ callSite, example: '{ tick: cronJob }', isCall: true }, RUN_JOB_RULES, given);
+  const { tick, store, template } = options;
+  const { ttl, maxHold } = given as RunJobOptions;
   if (!options.withoutOverlapping && (ttl ?? maxHold) !== undefined) {
     throw optionError(
       callSite,
       'ttl and maxHold apply to the lock of a run. Set withoutOverlapping: true, or remove them',
     );
   }
-  const withoutOverlapping = options.withoutOverlapping ? options : undefined;
+  const withoutOverlapping = options.withoutOverlapping ? { ttl, maxHold } : undefined;
   return { job: { name: callSite, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
 }
 
@@ -112,7 +116,9 @@ function readTick(value: unknown, name: string, callSite: string): Tick {
 }
 
 function checkJobKey(value: unknown, name: string, callSite: string): string {
-  const key = checkText(value, `${callSite}: ${name}`);
+  const advise = (path: string) =>
+    `For a property of the instance, write <this.${path.replace(/^this\./, '') || 'name'}>.`;
+  const key = checkText(declaredName(value, callSite, advise), `${callSite}: ${name}`);
   if (!NameTemplate.dependsOnCall(key)) return key;
   throw optionError(
     callSite,
@@ -178,11 +184,12 @@ export class Job {
   configure(kind: JobKind, given: unknown, callSite: string): void {
     if (this[kind] !== undefined) throw optionError(callSite, 'the method has this decorator twice');
     const shape = { callSite, example: "{ key: 'nightly-export' }" };
-    const options = typeof given === 'string' ? { key: given } : given;
+    const options = typeof given === 'string' || typeof given === 'function' ? { key: given } : given;
     const { key, store } =
       kind === 'onOneInstance'
         ? (this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options))
-        : (this.withoutOverlapping = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options));
+        : readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options);
+    if (kind === 'withoutOverlapping') this.withoutOverlapping = { ...(options as WithoutOverlappingOptions) };
     const agreed = (name: string, here: string | undefined, there: string | undefined, advice: string) => {
       if (here === undefined || there === undefined || here === there) return here ?? there;
       const problem = `its ${name} is "${here}", but the other decorator of the method says "${there}"`;

@@ -1,8 +1,12 @@
 import ms from 'ms';
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
+import { warnOfUnit } from './units.js';
 
-/** A number of milliseconds, or a string in the format of the `ms` package: `'500ms'`, `'30s'`, `'5m'`, `'1.5h'`. */
+/**
+ * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
+ * milliseconds. On a module, a store or a decorator, a number that may be meant as seconds, such as 30, is refused.
+ */
 export type Duration = number | (string & {}) | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
 /** One year: longer than any practical lock, and within the range that every store supports. */
@@ -22,12 +26,20 @@ export interface DurationRule {
  */
 export function parseDuration(value: unknown, rule: DurationRule, name: string, callSite: string): number {
   const parsed = toMilliseconds(value);
+  // The package `ms` ignores case, and has no months.
+  if (typeof value === 'string' && parsed !== undefined && value.trimEnd().endsWith('M')) {
+    throw new LockOptionsError(
+      `${callSite}: ${name} is ${show(value)}, which can mean minutes or months. Write minutes with a small m, and months in days, as in '30d'.`,
+    );
+  }
   if (
     parsed !== undefined &&
     parsed >= rule.min &&
     (parsed <= MAX_DURATION_MS || (rule.infinite && parsed === Infinity))
-  )
+  ) {
+    warnOfUnit(name, value, callSite);
     return parsed;
+  }
   throw new LockOptionsError(
     `${callSite}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
       `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a string such as '500ms', '30s' or '5m'.`,
@@ -36,7 +48,7 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
 
 function toMilliseconds(value: unknown): number | undefined {
   if (typeof value === 'number') return Number.isNaN(value) ? undefined : value;
-  if (typeof value !== 'string' || value === '' || value.length > 100) return undefined;
-  const parsed: number | undefined = ms(value as ms.StringValue);
+  if (typeof value !== 'string' || value.trim() === '' || value.length > 100) return undefined;
+  const parsed: number | undefined = ms(value.trim() as ms.StringValue);
   return parsed;
 }

@@ -5,6 +5,7 @@ import type { Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';
+import { isUnclearLease } from './units.js';
 
 /**
  * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
@@ -232,8 +233,10 @@ export function resolveOptions(
   const options = requireOptions(given, callSite, example);
   refuseUnknown(options, { callSite, example }, allowed);
   const checked: Record<string, unknown> = {};
+  const renews = given.renew ?? base.renew;
   for (const [name, value] of Object.entries(options)) {
-    if (value !== undefined) checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
+    if (value === undefined || (renews && isUnclearLease(name, value))) continue;
+    checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
   }
   if (checked['permits'] !== undefined) {
     if (checked['mode'] !== undefined) throw optionError(callSite, 'both mode and permits are given. Give one');
@@ -289,30 +292,4 @@ export function optionsAndBody<O extends object, B extends (...args: never[]) =>
     );
   }
   return { given, run };
-}
-
-/** For each option, the value below which a plain number was probably meant as seconds. */
-const MIN_PLAUSIBLE_MS: Readonly<Record<string, number>> = {
-  ttl: 1000,
-  lockTtl: 1000,
-  retain: 3_600_000,
-  maxHold: 1000,
-  minHold: 100,
-  shutdownTimeout: 100,
-  startupTimeout: 1000,
-  wait: 100,
-};
-
-/**
- * Returns a warning for each duration that was probably meant as seconds. `0` and strings with a unit are unambiguous.
- */
-export function durationUnitWarnings(given: object, callSite: string): string[] {
-  return Object.entries(given).flatMap(([name, value]: [string, unknown]) => {
-    // A string without a unit, as read from an environment variable, also means milliseconds.
-    const isNumber = typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value));
-    if (!isNumber || Number(value) <= 0 || Number(value) >= (MIN_PLAUSIBLE_MS[name] ?? 0)) return [];
-    return [
-      `${callSite}: ${name} is ${value}, which is ${value} ms. Write '${value}s' for seconds, or '${value}ms' for milliseconds.`,
-    ];
-  });
 }

@@ -1,6 +1,7 @@
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
+import { isUnclearLease, requireUnits } from './units.js';
 
 /** Constraints on an options object as a whole, and the context for its error messages. */
 interface OptionsShape {
@@ -12,6 +13,8 @@ interface OptionsShape {
   readonly either?: readonly [own: string, address: string];
   /** Options that are valid only with the address, each mapped to advice for users who pass their own client. */
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
+  /** Whether the options are those of one call, which may compute its durations. */
+  readonly isCall?: boolean;
 }
 
 /** The advice for an option that is probably read from an unset environment variable. */
@@ -39,6 +42,11 @@ export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, opti
       if (given[name] !== undefined) throw optionError(callSite, `${name} is for ${address}. ${instead}`);
     }
   }
+  if (shape.isCall) {
+    const clear = Object.entries(given).filter(([name, value]) => !isUnclearLease(name, value));
+    return applyRules(rules, Object.fromEntries(clear), callSite);
+  }
+  requireUnits(given, callSite);
   return applyRules(rules, given, callSite);
 }
 

@@ -1,6 +1,5 @@
-import { Logger } from '@nestjs/common';
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
-import { durationUnitWarnings, isObject, optionError } from '../../core/options/index.js';
+import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
 import {
   decoratedMethod,
@@ -12,8 +11,6 @@ import {
 } from '../method-decorator.js';
 import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
 import { takeScheduledRun } from './scheduler.js';
-
-const logger = new Logger('LockModule');
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
@@ -30,7 +27,7 @@ const logger = new Logger('LockModule');
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
-export function OnOneInstance(options: OnOneInstanceOptions | string = {}): MethodDecorator {
+export function OnOneInstance(options: OnOneInstanceOptions | string | (() => string) = {}): MethodDecorator {
   return jobDecorator('onOneInstance', '@OnOneInstance()', options);
 }
 
@@ -55,7 +52,7 @@ type RequiresPromise = <M extends (...args: never[]) => unknown>(
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
 export function WithoutOverlapping(
-  options: WithoutOverlappingOptions | string = {},
+  options: WithoutOverlappingOptions | string | (() => string) = {},
 ): RequiresPromise & MethodDecorator {
   return jobDecorator('withoutOverlapping', '@WithoutOverlapping()', options) as RequiresPromise & MethodDecorator;
 }
@@ -68,7 +65,6 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
     const callSite = `${use} on ${job.name}`;
     job.configure(kind, given, callSite);
-    if (isObject(given)) for (const warning of durationUnitWarnings(given, callSite)) logger.warn(warning);
     // The other job decorator has already wrapped the method.
     if (declared !== undefined) return;
     if (returnShape(target, name, method, callSite) !== 'promise') throw streamError(callSite);

@@ -333,7 +333,7 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     /has not ended within maxHold/,
     async () => {
       const app = await start({ imports: [IdempotencyModule.forRoot({ records: memoryRecords() })] });
-      await app.get(IdempotencyService).run('refund:7', { maxHold: 1 }, () => elapse(50));
+      await app.get(IdempotencyService).run('refund:7', { maxHold: '1ms' }, () => elapse(50));
     },
   ],
   [

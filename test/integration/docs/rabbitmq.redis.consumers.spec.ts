@@ -100,7 +100,7 @@ describe("Nest's transport", () => {
 
   it.each(['throw', 'skip'])('control: three contended calls stop a locked handler, with %s', async (policy) => {
     const lock = await guide.lockOrder();
-    const decorator = `@DistributedLock('order:<payment.orderId>', { wait: 20, onContended: '${policy}' })`;
+    const decorator = `@DistributedLock('order:<payment.orderId>', { wait: '20ms', onContended: '${policy}' })`;
     await start({ handler: { [HANDLER]: `${HANDLER} @Counted ${decorator}` } });
     await publish(payments('abc'));
     await until(() => handled === 3);

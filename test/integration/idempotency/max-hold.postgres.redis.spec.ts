@@ -22,7 +22,7 @@ describe.each<[string, () => Promise<{ url: string; stop(): unknown }>]>([
   beforeAll(async () => {
     const { url } = server();
     workers = await Promise.all(
-      [{ url, maxHold: 300 }, { url }].map((each) => WorkerProcess.launch<Commands>(WORKER, each)),
+      [{ url, maxHold: '300ms' }, { url }].map((each) => WorkerProcess.launch<Commands>(WORKER, each)),
     );
     [first, second] = [workers[0]!.remote, workers[1]!.remote];
   });

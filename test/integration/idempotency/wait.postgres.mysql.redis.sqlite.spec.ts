@@ -166,7 +166,7 @@ it('gives a whole lease to a call whose earlier request has taken the key', asyn
 
 it('waits for an SQLite file that another connection has locked', async () => {
   const filename = join(redis.folder, 'records.db');
-  const records = sqliteRecords({ filename, commandTimeout: 50 });
+  const records = sqliteRecords({ filename, commandTimeout: '50ms' });
   const idempotency = await start(records);
   const other = new Database(filename).exec('BEGIN IMMEDIATE');
   const failed = nextFailure(records);

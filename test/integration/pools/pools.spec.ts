@@ -103,7 +103,7 @@ if (hasServer('sqlite')) {
     it("is unavailable during the application's write transaction, unless it has a file of its own", async () => {
       const database = new Database(filename);
       ends.push(() => database.close());
-      const shared = await opened(sqliteStore({ database, commandTimeout: 50 }));
+      const shared = await opened(sqliteStore({ database, commandTimeout: '50ms' }));
       const separate = await opened(sqliteStore({ filename: join(folder, 'locks.db') }));
       database.exec('BEGIN IMMEDIATE');
       await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Store });

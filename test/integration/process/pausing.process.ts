@@ -14,7 +14,7 @@ class Feed {
     throw new Error('the feed is down');
   }
 }
-LeaderElection('feed', { ttl: 300 })(Feed);
+LeaderElection('feed', { ttl: '300ms' })(Feed);
 
 /** Its pause would keep the process alive for hours if the shutdown did not end it. */
 class Archive {

@@ -8,7 +8,7 @@ import { mongodbConformance } from '../../support/stores/mongodb-conformance.js'
 jest.unstable_mockModule('mongoose', () => ({ mongo }));
 
 test('the store uses the driver of Mongoose, not the installed mongodb', async () => {
-  const error = await failureOf(mongodbStore({ url: 'mongodb://127.0.0.1:1/shop', connectTimeout: 10 }).open());
+  const error = await failureOf(mongodbStore({ url: 'mongodb://127.0.0.1:1/shop', connectTimeout: '10ms' }).open());
   expect(error.cause).toBeInstanceOf(mongo.MongoServerSelectionError);
 });
 

@@ -68,7 +68,7 @@ export class Process {
 
   /** Does what `@LeaderElection()` does for a provider. Resolves after the shutdown has been announced. */
   elect(key: string, ttl: number, participant: Participant, onError: (error: unknown) => void): Promise<void> {
-    const campaign = new Campaign(this.#runtime, key, { ttl }, '@LeaderElection()');
+    const campaign = new Campaign(this.#runtime, key, { ttl: `${ttl}ms` }, '@LeaderElection()');
     const candidate = new Candidate(this.#engine, campaign, (_, error) => onError(error));
     candidate.add(participant);
     return candidate.run();

@@ -84,13 +84,13 @@ describe('a detached lock', () => {
 
   it('is not resumed if its first key expires during the transfer of the second', async () => {
     const handle = await sender.withLock(['a', 'b'], (lock) => lock.detach());
-    const resumed = fleet.track(withSlowTransfers(200).resume(handle, { ttl: 100, renew: false }));
+    const resumed = fleet.track(withSlowTransfers(200).resume(handle, { ttl: '100ms', renew: false }));
     await fleet.clock.advance(400);
     expect(resumed).toMatchObject({ error: LOST });
   });
 
   it('ends at the maxHold of resume()', async () => {
-    const { signal } = await receiver.resume(await sender.withLock('a', (lock) => lock.detach()), { maxHold: 500 });
+    const { signal } = await receiver.resume(await sender.withLock('a', (lock) => lock.detach()), { maxHold: '500ms' });
     await fleet.clock.advance(500);
     expect(signal.reason).toMatchObject(LOST);
   });
@@ -206,7 +206,7 @@ describe('detach() refuses, and keeps the lock', () => {
   it.each<[AcquireOptions, string]>([
     [{ mode: 'shared' }, 'only an exclusive lock'],
     [{ permits: 2 }, 'only an exclusive lock'],
-    [{ minHold: 100 }, 'Set minHold: 0'],
+    [{ minHold: '100ms' }, 'Set minHold: 0'],
   ])('with %j', async (options, message) => {
     const lock = await sender.acquire('a', options);
     await expect(lock.detach()).rejects.toThrow(message);

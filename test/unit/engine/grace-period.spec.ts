@@ -119,7 +119,7 @@ describe('during the grace period', () => {
   it("a holder's signal aborts after the timeout, but its key stays locked until it ends", async () => {
     const work = new Gate();
     let lock!: Lock;
-    const call = locks.withLock('k', { ttl: 500, onLost: 'throw' }, async (given) => {
+    const call = locks.withLock('k', { ttl: '500ms', onLost: 'throw' }, async (given) => {
       lock = given;
       await work.pass();
       return 'done';

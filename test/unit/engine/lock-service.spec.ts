@@ -36,7 +36,7 @@ const free = async (key = 'k') => (await locks.inspect(key)) === undefined;
 
 describe('maxHold', () => {
   it('ends a hold that lasts too long, renewed or not, and frees the key immediately', async () => {
-    const lock = await locks.acquire('k', { ttl: 10_000, maxHold: 60 });
+    const lock = await locks.acquire('k', { ttl: 10_000, maxHold: '60ms' });
     const other = await locks.acquire('k', { wait: 1000 });
     expect([lock.held, other.held]).toEqual([false, true]);
     expect(() => lock.throwIfLost()).toThrow(/longer than maxHold \(60 ms\)/);
@@ -99,7 +99,7 @@ describe('a logged lock', () => {
 describe('minHold', () => {
   it('keeps the key after the callback ends, without delaying the caller', async () => {
     const before = Date.now();
-    await locks.withLock('k', { minHold: 150 }, async () => undefined);
+    await locks.withLock('k', { minHold: '150ms' }, async () => undefined);
     expect(Date.now() - before).toBe(0);
     expect(await locks.tryAcquire('k')).toBeNull();
     const next = await locks.acquire('k', { wait: 2000 });
@@ -108,12 +108,12 @@ describe('minHold', () => {
   });
 
   it('leaves a lease that expires by itself if the process exits', async () => {
-    await locks.withLock('k', { minHold: 100, ttl: 60_000 }, async () => undefined);
+    await locks.withLock('k', { minHold: '100ms', ttl: 60_000 }, async () => undefined);
     expect((await locks.inspect('k'))?.remaining).toBeLessThan(2000);
   });
 
   it('has no effect when the callback took longer', async () => {
-    await locks.withLock('k', { minHold: 10 }, () => elapse(20));
+    await locks.withLock('k', { minHold: '10ms' }, () => elapse(20));
     expect(await free()).toBe(true);
   });
 });
@@ -162,19 +162,19 @@ describe('a lost lock', () => {
   });
 
   it('aborts the signal, even one that is first read afterwards', async () => {
-    const lock = await locks.acquire('k', { ttl: 50, renew: false });
+    const lock = await locks.acquire('k', { ttl: '50ms', renew: false });
     const { signal } = lock;
     await elapse(80);
     expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', message: expect.stringContaining('lease has expired') });
     expect(lock.signal).toBe(signal);
-    const late = await locks.acquire('late', { ttl: 30, renew: false });
+    const late = await locks.acquire('late', { ttl: '30ms', renew: false });
     await elapse(50);
     expect(late.signal.aborted).toBe(true);
     expect([late.held, late.remaining()]).toEqual([false, 0]);
   });
 
   it('is detected synchronously by code that blocked the event loop', async () => {
-    const lock = await locks.acquire('k', { ttl: 30 });
+    const lock = await locks.acquire('k', { ttl: '30ms' });
     afterBlocking(60, () => expect(() => lock.throwIfLost()).toThrow(expect.objectContaining({ code: 'LOCK_LOST' })));
   });
 
@@ -182,14 +182,14 @@ describe('a lost lock', () => {
     ['held', (lock) => lock.held, false],
     ['remaining()', (lock) => lock.remaining(), 0],
   ])('shows in %s before any timer has fired', async (_, read, expected) => {
-    const lock = await locks.acquire('k', { ttl: 30 });
+    const lock = await locks.acquire('k', { ttl: '30ms' });
     afterBlocking(60, () => expect([read(lock), lock.signal.aborted]).toEqual([expected, true]));
   });
 });
 
 describe('extend', () => {
   it('lengthens a lease, and never shortens it', async () => {
-    const lock = await locks.acquire('k', { ttl: 100, renew: false });
+    const lock = await locks.acquire('k', { ttl: '100ms', renew: false });
     expect(await lock.extend('10s')).toBeGreaterThan(9000);
     expect(await lock.extend(100)).toBeGreaterThan(9000);
     await elapse(120);
@@ -199,7 +199,7 @@ describe('extend', () => {
   });
 
   it('keeps retrying an unconfirmed release for the extended lease time', async () => {
-    const lock = await locks.acquire('k', { ttl: 50 });
+    const lock = await locks.acquire('k', { ttl: '50ms' });
     await lock.extend('1m');
     const abandon = store.abandon.bind(store);
     const outage = Date.now() + 300;
@@ -452,8 +452,8 @@ describe('hand-off within the process', () => {
 
   it('does not pass on a lease that leaves no time for a renewal', async () => {
     store.renew = () => Promise.reject(new Error('no reply'));
-    const lock = await locks.acquire('k', { ttl: 60 });
-    const next = locks.acquire('k', { ttl: 60 });
+    const lock = await locks.acquire('k', { ttl: '60ms' });
+    const next = locks.acquire('k', { ttl: '60ms' });
     await elapse(40);
     await lock.release();
     expect((await next).remaining()).toBeGreaterThan(50);

@@ -25,9 +25,9 @@ beforeEach(() => {
 
 describe('a reentrant call', () => {
   it.each([
-    ['its ttl', { ttl: 500, renew: false }, ['a']],
-    ['maxHold', { maxHold: 500 }, ['a']],
-    ['its ttl, also with a further key', { ttl: 500, renew: false }, ['a', 'b']],
+    ['its ttl', { ttl: '500ms', renew: false }, ['a']],
+    ['maxHold', { maxHold: '500ms' }, ['a']],
+    ['its ttl, also with a further key', { ttl: '500ms', renew: false }, ['a', 'b']],
   ])('throws LockLostError when its ancestor has outlived %s', async (_, options, keys) => {
     const write = jest.fn();
     const call = fleet.track(

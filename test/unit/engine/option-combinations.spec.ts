@@ -24,7 +24,7 @@ beforeEach(() => {
 describe('several keys', () => {
   it('keeps the first key while it waits longer than maxHold for the second', async () => {
     await fleet.occupy('b', 700);
-    const call = fleet.track(locks.withLock(['a', 'b'], { maxHold: 500 }, (lock) => lock.held));
+    const call = fleet.track(locks.withLock(['a', 'b'], { maxHold: '500ms' }, (lock) => lock.held));
     await fleet.clock.advance(600);
     expect(await fleet.start().tryAcquire('a')).toBeNull();
     await fleet.clock.advance(100);
@@ -36,7 +36,7 @@ describe('several keys', () => {
     const call = fleet.track(
       locks.withLock(
         ['a', 'b'],
-        { maxHold: 500 },
+        { maxHold: '500ms' },
         ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve)),
       ),
     );
@@ -46,7 +46,7 @@ describe('several keys', () => {
 
   it('counts minHold from when all keys are held', async () => {
     await fleet.occupy('b', 300);
-    void locks.withLock(['a', 'b'], { minHold: 500 }, () => undefined);
+    void locks.withLock(['a', 'b'], { minHold: '500ms' }, () => undefined);
     await fleet.clock.advance(790);
     expect(await locks.list()).toHaveLength(2);
     await fleet.clock.advance(30);
@@ -56,7 +56,7 @@ describe('several keys', () => {
   it('does not run the callback when a key expired during the wait for the next', async () => {
     await fleet.occupy('b', 700);
     const callback = jest.fn();
-    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: 500, renew: false }, callback));
+    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: '500ms', renew: false }, callback));
     await fleet.clock.advance(700);
     expect(callback).not.toHaveBeenCalled();
     expect(call.error).toBeInstanceOf(LockLostError);
@@ -66,7 +66,7 @@ describe('several keys', () => {
   it('does not run the callback when a key was force-released during the wait for the next', async () => {
     await fleet.occupy('b', 700);
     const callback = jest.fn();
-    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: 900, onContended: 'skip' }, callback));
+    const call = fleet.track(locks.withLock(['a', 'b'], { ttl: '900ms', onContended: 'skip' }, callback));
     await fleet.clock.advance(100);
     await fleet.start().forceRelease('a');
     await fleet.clock.advance(600);
@@ -90,7 +90,7 @@ describe('several keys', () => {
   });
 
   it('are all extended by extend()', async () => {
-    await locks.withLock(['a', 'b'], { ttl: 500, renew: false }, async (lock) => {
+    await locks.withLock(['a', 'b'], { ttl: '500ms', renew: false }, async (lock) => {
       await lock.extend('1m');
       expect(await locks.list()).toMatchObject([{ remaining: 60_000 }, { remaining: 60_000 }]);
     });
@@ -136,7 +136,7 @@ it.each([[['b']], [['a', 'b']]])(
       locks = fleet.start();
       // Only 'b' expires, because 'a' has the lease of the outer call.
       const outcome = await locks.withLock('a', { ttl: '1h' }, async () => {
-        const call = fleet.track(locks.withLock(keys, { ttl: 500, wait: 0, reentrant: true }, (lock) => lock.held));
+        const call = fleet.track(locks.withLock(keys, { ttl: '500ms', wait: 0, reentrant: true }, (lock) => lock.held));
         for (let step = 0; step < steps; step += 1) await Promise.resolve();
         fleet.block(500);
         await fleet.clock.advance(0);
@@ -179,7 +179,7 @@ describe('a lease that changes over a slow network', () => {
     ['overtakes that of the extension', { delay: 10 }],
   ])('has one holder when extend() races a renewal whose reply %s', async (_, reply) => {
     const remote = fleet.start(fleet.remoteStore({ renewalReply: (ttl) => (ttl === 900 ? reply : { delay: 150 }) }));
-    const holder = fleet.track(remote.acquire('key', { ttl: 900 }));
+    const holder = fleet.track(remote.acquire('key', { ttl: '900ms' }));
     // The first renewal is due after about 300 ms, while the extension is in flight.
     await fleet.clock.advance(200);
     const extension = fleet.track(holder.value!.extend('1m'));
@@ -222,11 +222,11 @@ describe('callers that share a timer', () => {
     locks.on('lost', record);
     // This caller's renewal is due first, so its call schedules the timer.
     void user.run('alice', () =>
-      locks.withLock('alice:outer', () => locks.withLock('alice:inner', { ttl: 300 }, () => fleet.sleep(1_000))),
+      locks.withLock('alice:outer', () => locks.withLock('alice:inner', { ttl: '300ms' }, () => fleet.sleep(1_000))),
     );
     await fleet.clock.advance(0);
     void user.run('bob', () =>
-      locks.withLock('bob', { maxHold: 500 }, ({ signal }) => {
+      locks.withLock('bob', { maxHold: '500ms' }, ({ signal }) => {
         signal.addEventListener('abort', record);
         return fleet.sleep(1_000);
       }),
@@ -273,7 +273,7 @@ describe('a lease that outlives its caller', () => {
   it('is renewed in time for a successor with a much shorter ttl', async () => {
     await fleet.occupy('a', 200);
     fleet.track(locks.acquire('a', { ttl: '30s', wait: 100 }));
-    const successor = fleet.track(locks.acquire('a', { ttl: 900 }));
+    const successor = fleet.track(locks.acquire('a', { ttl: '900ms' }));
     await fleet.clock.advance(3_000);
     expect(successor.value?.held).toBe(true);
   });

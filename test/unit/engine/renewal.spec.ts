@@ -69,9 +69,9 @@ it.each([
   ['a reentrant call', true],
 ])("fails %s with onLost: 'throw' if maxHold ends while it blocks the event loop", async (_, isNested) => {
   const { fleet, locks } = start();
-  const options = { maxHold: 100, reentrant: true, onLost: 'throw' } as const;
+  const options = { maxHold: '100ms', reentrant: true, onLost: 'throw' } as const;
   const call = () => locks.withLock('key', options, () => fleet.block(100)).catch((error: unknown) => error);
-  const outcome = await (isNested ? locks.withLock('key', { maxHold: 100 }, call) : call());
+  const outcome = await (isNested ? locks.withLock('key', { maxHold: '100ms' }, call) : call());
   expect(outcome).toMatchObject({ code: 'LOCK_LOST' });
 });
 

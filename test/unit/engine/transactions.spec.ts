@@ -54,7 +54,7 @@ describe('a lock in a transaction', () => {
     ['acquire()', async () => (await locks.acquire('a')).release()],
     ['tryAcquire()', async () => (await locks.tryAcquire('a'))?.release()],
     ['several keys', () => work(10, {}, ['b', 'a'])],
-    ['a shorter minHold', () => work(10, { minHold: 50 })],
+    ['a shorter minHold', () => work(10, { minHold: '50ms' })],
     [
       'a reentrant call under one that ignores the transaction',
       () => locks.withLock('a', { ignoreTransaction: true }, () => work(10, { reentrant: true })),
@@ -108,14 +108,14 @@ describe('a lock in a transaction', () => {
   });
 
   it('observes a minHold that outlasts the commit', async () => {
-    transaction(10, () => work(0, { minHold: 500 }));
+    transaction(10, () => work(0, { minHold: '500ms' }));
     expect(await nextHolder()).toBe(500);
   });
 
   it('ends at maxHold if the transaction hangs, and is reported as lost', async () => {
     const lost = jest.fn();
     locks.on('lost', lost);
-    const committed = transaction(1_000, () => work(10, { maxHold: 200 }));
+    const committed = transaction(1_000, () => work(10, { maxHold: '200ms' }));
     expect(await nextHolder()).toBe(200);
     expect(lost).toHaveBeenCalledTimes(1);
     expect(committed.error).toBeUndefined();
@@ -197,16 +197,19 @@ describe('a further call for a key that its transaction keeps', () => {
     ]);
   });
 
-  it.each<LockOptions>([{ maxHold: 100 }, { ttl: 100, renew: false }])('does not inherit %j', async (options) => {
-    const lost = jest.fn();
-    locks.on('lost', lost);
-    const second = transaction(1_000, () => work(10, options).then(() => work(60_000)));
-    expect(await nextHolder()).toBe(61_010);
-    expect(second.value?.held).toBe(true);
-    expect(lost).not.toHaveBeenCalled();
-  });
+  it.each<LockOptions>([{ maxHold: '100ms' }, { ttl: '100ms', renew: false }])(
+    'does not inherit %j',
+    async (options) => {
+      const lost = jest.fn();
+      locks.on('lost', lost);
+      const second = transaction(1_000, () => work(10, options).then(() => work(60_000)));
+      expect(await nextHolder()).toBe(61_010);
+      expect(second.value?.held).toBe(true);
+      expect(lost).not.toHaveBeenCalled();
+    },
+  );
 
-  it.each<LockOptions>([{ maxHold: 100 }, { ttl: 100, renew: false }])(
+  it.each<LockOptions>([{ maxHold: '100ms' }, { ttl: '100ms', renew: false }])(
     'ends at its own %j, which leaves the key to the transaction',
     async (options) => {
       const second = transaction(60_000, () => work(10).then(() => work(200, options)));
@@ -216,13 +219,13 @@ describe('a further call for a key that its transaction keeps', () => {
   );
 
   it('leaves the limit of an earlier call in force, although it renews the lease', async () => {
-    transaction(60_000, () => work(10, { ttl: 500, renew: false }).then(() => work(10, { maxHold: 100 })));
+    transaction(60_000, () => work(10, { ttl: '500ms', renew: false }).then(() => work(10, { maxHold: '100ms' })));
     expect(await nextHolder()).toBe(500);
   });
 
   it('waits for the minHold of an earlier one, and a refusal does not free the key', async () => {
     const calls = transaction(1_000, async () => {
-      await work(0, { minHold: 100 });
+      await work(0, { minHold: '100ms' });
       return [await locks.tryAcquire('a'), (await work(0)).from];
     });
     expect(await nextHolder()).toBe(1_100);
@@ -243,7 +246,7 @@ describe('a further call for a key that its transaction keeps', () => {
   });
 
   it('does not shorten the lease of an earlier call', async () => {
-    transaction(60_000, () => work(0).then(() => work(0, { ttl: 100 })));
+    transaction(60_000, () => work(0).then(() => work(0, { ttl: '100ms' })));
     await fleet.clock.advance(40_000);
     fleet.block(5_000);
     expect(await isHeld()).toBe(true);

@@ -14,6 +14,8 @@ describe('a duration', () => {
     ['30s', 30_000],
     ['1.5h', 5_400_000],
     ['2 minutes', 120_000],
+    [' 30S\r', 30_000],
+    ['1 MIN', 60_000],
   ])('%p parses to %p ms', (given, ms) => {
     expect(parseDuration(given, { min: 0 }, 'ttl', 'here')).toBe(ms);
   });
@@ -29,6 +31,10 @@ describe('a duration', () => {
       );
     },
   );
+
+  it.each(['1M', '6 M', '1M '])('%p is refused, because it may mean months', (given) => {
+    expect(() => parseDuration(given, { min: 0 }, 'retain', 'here')).toThrow(/can mean minutes or months.*'30d'/);
+  });
 });
 
 describe('lock options', () => {
@@ -41,7 +47,7 @@ describe('lock options', () => {
   });
 
   it.each([
-    [{ ttl: 5 }, /ttl is 5, but must be a duration from 10 ms to 365 days/],
+    [{ ttl: '5ms' }, /ttl is '5ms', but must be a duration from 10 ms to 365 days/],
     [{ ttl: Infinity }, /ttl/],
     [{ wait: -1 }, /wait is -1/],
     [{ ttl: 1e30 }, /ttl is 1e\+30/],

@@ -1,4 +1,5 @@
 import { isLockError, LockErrorCode, type Lock } from '../../../../lib/index.js';
+import { inMs } from '../../../support/time.js';
 import type { Environment } from '../../environment.js';
 import type { Process } from '../../model/process.js';
 import { findViolation, type Workload } from '../workload.js';
@@ -23,7 +24,7 @@ export const detachWorkloads = plans.map((chains): Workload => {
     const history: History = { world, holders: [], detachments: [] };
     for (const { keys, first } of chains) {
       start(history, first, ({ locks }) =>
-        locks.withLock(keys, { ttl: first.ttl }, (lock) => hold(history, first, lock)),
+        locks.withLock(keys, { ttl: inMs(first.ttl) }, (lock) => hold(history, first, lock)),
       );
     }
     return {
@@ -61,7 +62,7 @@ async function hold(history: History, stage: Stage, lock: Lock, predecessor?: Ho
   history.detachments.push({ holder, delays: stage.resumers.map(({ delay }) => delay) });
   for (const next of stage.resumers) {
     start(history, next, async ({ locks }) => {
-      const resumed = await locks.resume(handle, { ttl: next.ttl });
+      const resumed = await locks.resume(handle, { ttl: inMs(next.ttl) });
       await hold(history, next, resumed, holder).finally(() => resumed.release());
     });
   }

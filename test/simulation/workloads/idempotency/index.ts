@@ -5,6 +5,7 @@ import { Idempotent } from '../../../../lib/idempotency/index.js';
 import { DistributedLock, isLockError } from '../../../../lib/index.js';
 import { LockScope } from '../../../../lib/nest/interceptors/lock-scope.js';
 import { memoryRecords } from '../../../../lib/stores/memory/index.js';
+import { inMs } from '../../../support/time.js';
 import { recordClient } from '../../model/record-client.js';
 import { findViolation, type Workload } from '../workload.js';
 import { INVARIANTS, type Call, type History } from './invariants.js';
@@ -101,7 +102,13 @@ async function perform({ world, runs }: History, call: Call): Promise<void> {
     }
   }
   const decorators: MethodDecorator[] = [
-    Idempotent(() => key, { name: 'run', shared: true, wait, maxHold, fingerprint: () => fingerprint }),
+    Idempotent(() => key, {
+      name: 'run',
+      shared: true,
+      wait: inMs(wait),
+      maxHold: inMs(maxHold),
+      fingerprint: () => fingerprint,
+    }),
   ];
   if (lock !== 'none') {
     const onContended = lock === 'conflict' ? () => Promise.reject(new ConflictException()) : lock;

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { HAND_OFF_BITS, leaseDeadline } from '../../../../lib/core/contract/index.js';
 import { isLockError, LockErrorCode, type AcquireOptions, type Lock } from '../../../../lib/index.js';
+import { inMs } from '../../../support/time.js';
 import type { Process } from '../../model/process.js';
 import type { Grant } from '../../model/store-server.js';
 import type { World } from '../../model/world.js';
@@ -258,7 +259,8 @@ function acquireOptions({ name, options, signal }: Call): AcquireOptions {
   const { limit, ttl, wait, renew, minHold, maxHold, maxWaiters } = options;
   const mode = limit === Infinity ? { mode: 'shared' as const } : { permits: limit };
   // The template links events to their call.
-  return { ttl, wait, renew, minHold, maxHold, maxWaiters, signal, template: name, ...mode };
+  const durations = { ttl: inMs(ttl), minHold: inMs(minHold), maxHold: inMs(maxHold) };
+  return { ...durations, wait, renew, maxWaiters, signal, template: name, ...mode };
 }
 
 function abortSignal({ host }: Process, delay: number): AbortSignal | undefined {

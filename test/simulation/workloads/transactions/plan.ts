@@ -28,7 +28,7 @@ export interface Request {
 const options = fc.oneof(
   { arbitrary: fc.constant<LockOptions>({}), weight: 5 },
   fc.constantFrom<LockOptions[]>(
-    { ttl: 900 },
+    { ttl: '900ms' },
     { ttl: 900, renew: false },
     { maxHold: 400 },
     { minHold: 150 },
