@@ -33,7 +33,7 @@ afterAll(async () => {
   await set.stop();
 });
 
-/** Two holders of one key: the master has confirmed to the first that it holds, and died before any replica knew. */
+/** Two holders of one key: the first has given up waiting for the stalled replicas, and then the master has died. */
 async function heldTwice(family: string): Promise<{ stale: Hold; holder: Hold }> {
   const [a, b] = [await fixture.start(family), await fixture.start(family)];
   // Taken and released while all is well, so that the replicas know an earlier token.
@@ -102,19 +102,22 @@ describe.each(['ioredis6', 'redis6'])('%s: a failover to a replica that has not 
     expect(await holder.release()).toBe(true);
   }, 60_000);
 
-  it('does not happen to a lock that waitReplicas has let through', async () => {
-    const waitReplicas = { count: 2, timeout: '5s' };
-    const [a, b] = [await fixture.start(family, { waitReplicas }), await fixture.start(family)];
-    set.lag(50);
-    const started = performance.now();
-    const hold = await a.acquire(key, { ttl: TTL, renew: false });
-    expect(performance.now() - started).toBeGreaterThan(45);
-    const old = await set.killMaster();
-    set.lag(0);
-    await set.promoted(old);
-    await expect(b.acquire(key, { wait: 5_000 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
-    expect(hold.checkHeld()).toBe(true);
-  }, 60_000);
+  it.each([undefined, { count: 2, timeout: '5s' }])(
+    'does not happen to a lock that was confirmed, with waitReplicas: %j',
+    async (waitReplicas) => {
+      const [a, b] = [await fixture.start(family, { waitReplicas }), await fixture.start(family)];
+      set.lag(50);
+      const started = performance.now();
+      const hold = await a.acquire(key, { ttl: TTL, renew: false });
+      expect(performance.now() - started).toBeGreaterThan(45);
+      const old = await set.killMaster();
+      set.lag(0);
+      await set.promoted(old);
+      await expect(b.acquire(key, { wait: 5_000 })).rejects.toMatchObject({ code: LockErrorCode.Contended });
+      expect(hold.checkHeld()).toBe(true);
+    },
+    60_000,
+  );
 });
 
 /**

@@ -27,7 +27,7 @@ export function recordState(
 }
 
 /** The options of lock stores that record stores do not take. */
-const LOCK_ONLY = ['keepAlive', 'pollInterval', 'reservationTtl', 'waitReplicas'];
+const LOCK_ONLY = ['keepAlive', 'pollInterval', 'reservationTtl'];
 
 /**
  * Validates the options of a record store. They are a subset of the options of the backend's lock store.

@@ -106,19 +106,27 @@ describe('a master with a replica', () => {
     admin.close();
   });
 
-  test('causes a failover warning unless waitReplicas is set', async () => {
-    const { url } = master;
-    expect(await warningsOf({ url })).toEqual([
-      expect.stringMatching(
-        /has 1 replica and replicates asynchronously, .* Add a second replica, .* then set waitReplicas: \{ count: 1 \}/,
-      ),
-    ]);
-    expect(await warningsOf({ url, waitReplicas: false })).toEqual([]);
-    expect(await warningsOf({ url, waitReplicas: { count: 1, timeout: '2s' } })).toEqual([]);
+  test('causes no warning for locks', async () => {
+    expect(await warningsOf({ url: master.url })).toEqual([]);
   });
 
   test('causes no warning for records', async () => {
     expect(await recordWarningsOf(master.url)).toEqual([]);
+  });
+
+  test('fails records that too few replicas have confirmed', async () => {
+    const recordsOf = (count: number) => redisRecords({ url: master.url, waitReplicas: { count, timeout: '1s' } });
+    const [records, tooStrict] = [recordsOf(1), recordsOf(2)];
+    try {
+      await expect(tooStrict.open()).rejects.toThrow('of 2 replicas confirmed the record');
+      await records.open();
+      await records.acquire('strict', 'owner', '', NEVER);
+      await replica.pause();
+      await expect(records.complete('strict', 'owner', 'paid', NEVER)).rejects.toThrow('0 of 1 replicas confirmed');
+    } finally {
+      replica.resume();
+      await Promise.all([records.close(), tooStrict.close()]);
+    }
   });
 
   test('waits for the replica after every kind of grant and renewal', async () => {

@@ -6,7 +6,7 @@ import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { sqliteRecords } from '../../../lib/stores/sql/sqlite/index.js';
 
 it.each<[string, (options: never) => unknown, object]>([
-  ['waitReplicas', redisRecords, { url: 'redis://localhost', waitReplicas: { count: 1 } }],
+  ['reservationTtl', redisRecords, { url: 'redis://localhost', reservationTtl: '1s' }],
   ['keepAlive', postgresRecords, { connection: 'postgres://localhost/app', keepAlive: '10s' }],
   ['pollInterval', mysqlRecords, { connection: 'mysql://localhost/app', pollInterval: 50 }],
   ['pollInterval', sqliteRecords, { filename: 'records.db', pollInterval: 50 }],

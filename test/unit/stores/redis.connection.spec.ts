@@ -286,14 +286,14 @@ describe('a silent node', () => {
 
 describe('replica confirmation', () => {
   const waitReplicas = { count: 2, timeout: 50 };
-  const confirms = (): boolean => true;
+  const write = { script: echoScript, keys: ['key'], args: [], ttl: 10_000, hasWritten: () => true };
   const connectionOf = (driver: FakeDriver, timeout = 100) =>
     new ReplicaConfirmations(waitReplicas, new RedisConnection(driver, timeout, lockBatch));
 
   it('sends WAIT on the connection that ran the script', async () => {
     const driver = new FakeDriver();
     driver.respond = async (call) => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2 age=1');
-    expect(await connectionOf(driver).run(echoScript, ['key'], [], confirms)).toHaveProperty('reply');
+    expect(await connectionOf(driver).run(write)).toHaveProperty('reply');
     expect(driver.sent).toEqual(['CLIENT', 'evalsha', 'WAIT', 'CLIENT']);
   });
 
@@ -301,19 +301,19 @@ describe('replica confirmation', () => {
     const driver = new FakeDriver();
     driver.respond = (call) => later(20, () => (call === 'WAIT' ? 2 : 'id=7 addr=a:1 laddr=b:2'));
     const asked = performance.now();
-    expect(await connectionOf(driver).run(echoScript, ['key'], [], confirms)).toMatchObject({ start: asked });
+    expect(await connectionOf(driver).run(write)).toMatchObject({ start: asked });
   });
 
   it('is skipped if the script changed nothing', async () => {
     const driver = new FakeDriver();
-    await connectionOf(driver).run(echoScript, ['key'], [], () => false);
+    await connectionOf(driver).run({ ...write, hasWritten: () => false });
     expect(driver.sent).toEqual(['CLIENT', 'evalsha']);
   });
 
   it('fails if too few replicas confirm', async () => {
     const driver = new FakeDriver();
     driver.respond = async (call) => (call === 'WAIT' ? 1 : 'id=7 addr=a:1 laddr=b:2');
-    await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toMatchObject({
+    await expect(connectionOf(driver).run(write)).rejects.toMatchObject({
       message: 'redis at host:1: 1 of 2 replicas confirmed the lock within 50 ms (waitReplicas)',
       retryable: true,
     });
@@ -328,7 +328,7 @@ describe('replica confirmation', () => {
       return 2;
     };
     const connection = connectionOf(driver, 60_000);
-    const run = () => connection.run(echoScript, ['key'], [], confirms);
+    const run = () => connection.run(write);
     const settle = () => elapse(1);
     const first = run();
     await settle();
@@ -352,9 +352,7 @@ describe('replica confirmation', () => {
     const driver = new FakeDriver();
     let connection = 7;
     driver.respond = async (call) => (call === 'WAIT' ? 2 : `id=${connection++} addr=a:1 laddr=b:2`);
-    await expect(connectionOf(driver).run(echoScript, ['key'], [], confirms)).rejects.toThrow(
-      /the connection was lost before replicas confirmed/,
-    );
+    await expect(connectionOf(driver).run(write)).rejects.toThrow(/the connection was lost before replicas confirmed/);
   });
 });
 

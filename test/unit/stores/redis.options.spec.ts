@@ -156,7 +156,7 @@ describe('multi-node clients', () => {
 
   it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {
     expect(refusal({ client: cluster({ keyPrefix: 'app:' }), waitReplicas: { count: 1 } }).message).toMatch(
-      /waitReplicas cannot be combined with the keyPrefix 'app:' of a cluster client: .*changes the names of its locks/,
+      /waitReplicas.count cannot be combined with the keyPrefix 'app:' of a cluster client: .*Remove waitReplicas/,
     );
   });
 });
@@ -167,7 +167,7 @@ describe('waitReplicas', () => {
     const given = readRedisOptions({ url, waitReplicas: { count: 1, timeout: '1s' } });
     expect(given).toMatchObject({ waitReplicas: { count: 1, timeout: 1_000 } });
     expect(readRedisOptions({ url, waitReplicas: false })).toMatchObject({
-      waitReplicas: undefined,
+      waitReplicas: false,
     });
   });
 

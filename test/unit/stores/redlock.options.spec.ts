@@ -27,6 +27,7 @@ describe('the options of redlockStore', () => {
         options: {},
       })),
       prefix: 'lock:',
+      allowDataLoss: false,
       nodeTimeout: 200,
       pollInterval: 1_000,
       connectTimeout: 5_000,

@@ -83,14 +83,15 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
     return super.listen(withFailureReason(listener, () => this.#lastTriedNode));
   }
 
-  node(key: string): Promise<RedisNode> {
+  node(key: string, prefix = this.keyPrefix): Promise<RedisNode> {
     return attempt(() => {
-      const address = this.nodeAddress(key);
+      const slot = slotOf(prefix + key);
+      const address = masterAddress(this.client, slot);
       const client = this.client.nodes('master').find((node) => addressOf(node) === address);
       if (client) return Promise.resolve(new IoredisCommands(client));
       requireSlotMap(this.client);
       this.relocate();
-      throw new LockStoreError(`redis at ${this.address}: no node is known for slot ${slotOf(key)}`);
+      throw new LockStoreError(`redis at ${this.address}: no node is known for slot ${slot}`);
     });
   }
 

@@ -95,9 +95,9 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return withDefaultTypes(this.#client).eval(source, { keys: [...keys], arguments: [...args] });
   }
 
-  async node(key: string): Promise<RedisNode> {
+  async node(key: string, prefix = this.keyPrefix ?? ''): Promise<RedisNode> {
     if (!this.#client.getNodeClientForKey) return this;
-    return new NodeRedisCommands(await this.#client.getNodeClientForKey(key));
+    return new NodeRedisCommands(await this.#client.getNodeClientForKey(prefix + key));
   }
 
   nodeAddress(key: string): string | undefined {
@@ -160,6 +160,11 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     // The only connection of a cluster's subscriber has failed. The next subscriber picks another node.
     if (this.isSubscriber) client.on('node-error', () => this.#events.emit('end'));
     client.on('ready', () => this.#emit(client, 'ready'));
+    // A Sentinel client resends its commands to the new primary, and stays ready. That is a reconnect to the store.
+    client.on('topology-change', (event) => {
+      if (!this.isSubscriber && this.ready && (event as { type?: string }).type === 'MASTER_CHANGE')
+        this.#emit(client, 'ready');
+    });
     let lastError: unknown;
     client.on('error', (error) => {
       // A cluster client emits the error of a root node twice, which would look like a failed retry.

@@ -21,7 +21,7 @@ export interface RecoverySettings {
   /** The time that a new connection may take, in ms. */
   readonly connectTimeout: number;
   /** The time for which WAIT may block a healthy connection, in ms. */
-  readonly waitReplicas?: { readonly timeout: number } | undefined;
+  readonly waitReplicas?: { readonly timeout: number } | false | undefined;
 }
 
 /**
@@ -112,8 +112,8 @@ export class RecoveringDriver implements RedisDriver {
     return this.#current.eval(source, keys, args);
   }
 
-  node(key: string): Promise<RedisNode> {
-    return this.#current.node(key);
+  node(key: string, prefix?: string): Promise<RedisNode> {
+    return this.#current.node(key, prefix);
   }
 
   nodeAddress(key: string): string | undefined {
@@ -141,7 +141,8 @@ export class RecoveringDriver implements RedisDriver {
       // A client whose socket has closed reconnects by itself. A cluster client even stays ready meanwhile.
       (error: unknown) => (isSilent = current.ready && isTimeout(error)),
     );
-    this.#replace(PING_GRACE_MS + 2 * (this.settings.waitReplicas?.timeout ?? 0), () => isSilent);
+    const { waitReplicas } = this.settings;
+    this.#replace(PING_GRACE_MS + (waitReplicas ? 2 * waitReplicas.timeout : 0), () => isSilent);
   }
 
   reportError(error: unknown, start: number): void {

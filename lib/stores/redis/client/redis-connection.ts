@@ -44,6 +44,8 @@ export class RedisConnection {
   /** The nodes by address, and the value of `readiness.connections` that they belong to. */
   #watched: { readonly connections: number; readonly nodes: Map<string | undefined, WatchedNode> } | undefined;
   #inFlight = 0;
+  /** The commands in flight that block their connection, and the time for which one may do so, in ms. */
+  readonly #blocking = { count: 0, duration: 0 };
   #lastReplyAt = -Infinity;
   #closed: Error | undefined;
 
@@ -67,6 +69,11 @@ export class RedisConnection {
 
   get address(): string {
     return this.driver.address;
+  }
+
+  /** Whether a script is in flight. */
+  get isBusy(): boolean {
+    return this.#inFlight > 0;
   }
 
   /** @throws LockStoreError if the script fails or its outcome is unknown */
@@ -103,8 +110,10 @@ export class RedisConnection {
    * @throws LockStoreError if that fails
    */
   async publish(channel: string, message: string, key = channel, timeout = this.timeout): Promise<void> {
-    const send = async (name: string) => (await this.driver.node(name)).command('PUBLISH', channel, message);
-    const redirect = (error: unknown) => (isMoved(error) ? send(channel) : Promise.reject(error));
+    const send = async (name: string, prefix?: string) =>
+      (await this.driver.node(name, prefix)).command('PUBLISH', channel, message);
+    // A client adds no keyPrefix to a channel.
+    const redirect = (error: unknown) => (isMoved(error) ? send(channel, '') : Promise.reject(error));
     await this.request(() => send(key).catch(redirect), key, timeout);
   }
 
@@ -139,10 +148,21 @@ export class RedisConnection {
   /** Applies a timeout to commands that are sent directly to the node that serves `key`. */
   request<T>(send: () => Promise<T>, key?: string, timeout = this.timeout): Promise<T> {
     return this.#awaitReply(send, {
-      timeout,
+      timeout: this.#extended(timeout),
       late: () => this.#late(key, timeout),
       failure: (error) => this.#failure(error),
     });
+  }
+
+  /** Sends a command that may block its connection for `duration` ms. It and the requests behind it get that time too. */
+  async block<T>(send: () => Promise<T>, key: string, duration: number): Promise<T> {
+    this.#blocking.count += 1;
+    this.#blocking.duration = duration;
+    try {
+      return await this.request(send, key);
+    } finally {
+      this.#blocking.count -= 1;
+    }
   }
 
   /**
@@ -232,8 +252,12 @@ export class RedisConnection {
     };
     const send = (): Promise<unknown> =>
       this.#uncached.delete(script) ? target.eval(script.source, keys, args) : target.evalsha(script.sha, keys, args);
-    const reply = this.#awaitReply(send, { timeout, late, failure });
+    const reply = this.#awaitReply(send, { timeout: this.#extended(timeout), late, failure });
     return this.#watched ? this.#fromPrimary(reply, keys[0] ?? '') : reply;
+  }
+
+  #extended(timeout: number): number {
+    return this.#blocking.count > 0 ? timeout + this.#blocking.duration : timeout;
   }
 
   #fromPrimary(reply: Promise<unknown>, key: string): Promise<unknown> {

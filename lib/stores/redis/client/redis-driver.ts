@@ -59,8 +59,8 @@ export interface RedisDriver extends Connection, Pick<RedisNode, 'evalsha' | 'ev
   /** Advice for a connection attempt that gets no reply, if the client has a likely cause of its own. */
   readonly silenceHint?: string | undefined;
 
-  /** Returns the node that serves `key` according to the client's slot map. */
-  node(key: string): Promise<RedisNode>;
+  /** Returns the node that serves `key` according to the client's slot map. `prefix` replaces its `keyPrefix`. */
+  node(key: string, prefix?: string): Promise<RedisNode>;
   /** Returns the address of that node. Absent if there is only one. */
   nodeAddress?(key: string): string | undefined;
   /** Returns all master nodes. */

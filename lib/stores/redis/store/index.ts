@@ -20,10 +20,10 @@ export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
  * reserves the lock for the first waiter and wakes it through pub/sub, so waiters are served in arrival order.
  * If the server refuses pub/sub, the store warns once, and waiters poll.
  *
- * Redis replicates asynchronously, so a lock may be granted twice around a failover. {@link
- * RedisStoreOptions.waitReplicas} makes that rare; where it matters, have the resource check the fencing token. Tokens
- * increase across all keys of a prefix, or in a cluster across the keys of a hash slot. Use a server whose
- * `maxmemory-policy` is `noeviction`, not a cache, which may evict a held lock.
+ * A lock may be granted twice around a failover. The store makes that rare by waiting for a replica (see {@link
+ * RedisStoreOptions.waitReplicas}); where it matters, have the resource check the fencing token. Tokens increase across
+ * all keys of a prefix, or in a cluster across the keys of a hash slot. The store refuses a server that evicts keys,
+ * such as a cache, unless `allowDataLoss` is set.
  *
  * The guide "Hosted services" lists the permissions that the Redis user needs.
  *

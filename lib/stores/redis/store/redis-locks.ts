@@ -9,10 +9,10 @@ import {
 import type { LeaseRequest, Releaser } from '../../common/lease-hold.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import { isWrongType } from '../client/redis-errors.js';
-import { wholeMs, type RedisScript } from '../client/redis-script.js';
+import { wholeMs } from '../client/redis-script.js';
 import { renewScript } from '../client/common-scripts.js';
 import type { RedisKeys } from './redis-keys.js';
-import type { ReplicaConfirmations } from './redis-replicas.js';
+import type { Replicas, Write } from './redis-replicas.js';
 import {
   acquireScript,
   inspectScript,
@@ -55,7 +55,7 @@ export class RedisLocks implements Releaser {
     private readonly keys: RedisKeys,
     /** Returns the current result of `queueArgument()`. */
     private readonly queue: () => string,
-    private readonly replicas?: ReplicaConfirmations,
+    private readonly replicas?: Replicas,
   ) {}
 
   acquire(call: AcquireCall, options?: CallOptions): Promise<TimedReply<AcquireReply>> {
@@ -64,10 +64,14 @@ export class RedisLocks implements Releaser {
     const { keys } = this;
     const names = [keys.lock(key), keys.queue(key), keys.fence(key)];
     const args = [owner, wholeMs(ttl), label, this.queue()];
-    if (limit === 1) return this.#write(acquireScript, names, wait ? args : [...args, 'once'], isGranted, options);
+    if (limit === 1) {
+      if (!wait) args.push('once');
+      return this.#write({ script: acquireScript, keys: names, args, ttl, hasWritten: isGranted }, options);
+    }
     this.#shares = true;
     args.push(wait ? '1' : '', limit === Infinity ? '0' : String(limit));
-    return this.#write(joinScript, [...names, keys.holders(key)], args, isGranted, options);
+    names.push(keys.holders(key));
+    return this.#write({ script: joinScript, keys: names, args, ttl, hasWritten: isGranted }, options);
   }
 
   /** Leaves the queue, and releases the key if the owner holds it. */
@@ -106,28 +110,22 @@ export class RedisLocks implements Releaser {
 
   /** Renews leases of one slot. The reply says for each whether it was extended. */
   renew(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
-    return this.#write(
-      renewScript,
-      calls.map(({ key }) => this.keys.lock(key)),
-      calls.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]),
-      () => true,
-    );
+    const keys = calls.map(({ key }) => this.keys.lock(key));
+    return this.#write({ script: renewScript, keys, ...renewalOf(calls) });
   }
 
   /** Like {@link renew}, for shared locks and permits. */
   renewShared(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
-    return this.#write(
-      renewSharedScript,
-      calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]),
-      calls.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]),
-      () => true,
-    );
+    const keys = calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]);
+    return this.#write({ script: renewSharedScript, keys, ...renewalOf(calls) });
   }
 
   /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
   transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
     const keys = [this.keys.lock(key), this.keys.fence(key)];
-    return this.#write(transferScript, keys, [from, owner, wholeMs(ttl), label], (fence) => fence !== undefined);
+    const args = [from, owner, wholeMs(ttl), label];
+    const hasWritten = (fence: bigint | undefined): boolean => fence !== undefined;
+    return this.#write({ script: transferScript, keys, args, ttl, hasWritten, isFinal: true });
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {
@@ -177,22 +175,21 @@ export class RedisLocks implements Releaser {
     return this.connection.run(releaseScript, this.#lockAndQueue(key), args);
   }
 
-  /** Runs a script whose writes replicas must confirm if `waitReplicas` is set. */
-  #write<T>(
-    script: RedisScript<T>,
-    keys: readonly string[],
-    args: readonly string[],
-    hasWritten: (reply: T) => boolean,
-    options?: CallOptions,
-  ): Promise<TimedReply<T>> {
-    return (
-      this.replicas?.run(script, keys, args, hasWritten, options) ?? this.connection.run(script, keys, args, options)
-    );
+  #write<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>> {
+    return this.replicas?.run(write, options) ?? this.connection.run(write.script, write.keys, write.args, options);
   }
 
   #lockAndQueue(key: string): string[] {
     return [this.keys.lock(key), this.keys.queue(key)];
   }
+}
+
+function renewalOf(calls: readonly LeaseRequest[]): Omit<Write<boolean[]>, 'script' | 'keys'> {
+  return {
+    args: calls.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]),
+    ttl: Math.max(...calls.map(({ ttl }) => ttl)),
+    hasWritten: () => true,
+  };
 }
 
 /** A key that was overwritten with another type is not a lock, and must not hide the others. */

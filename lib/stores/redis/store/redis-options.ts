@@ -8,7 +8,6 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
-import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import type { ClientSource } from '../client/driver-factory.js';
@@ -23,7 +22,6 @@ import {
   type RedisClient,
   type RedisGroup,
 } from '../client/redis-client.js';
-import type { WaitReplicas } from './redis-replicas.js';
 
 /** The options of {@link redisStore}. Exactly one of `client`, `url` and `options.host` is required. */
 export interface RedisStoreOptions extends DataLossOptions {
@@ -71,12 +69,12 @@ export interface RedisStoreOptions extends DataLossOptions {
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * Requires `count` replicas to confirm each acquisition and renewal, using WAIT with `timeout` (default `'100ms'`).
-   * If fewer confirm, the acquisition fails with `LockUnavailableError`. This makes it rare that a failover loses a
-   * lock, but not impossible: Redis may promote a replica that did not confirm. Each lock costs a round trip to the
-   * replicas, and the store opens a dedicated connection, on which one WAIT runs at a time.
+   * By default, each grant, renewal and completed record waits for one replica while the primary has one that keeps
+   * up, and goes on without otherwise. That costs a round trip to the replica, and makes it rare that a failover loses
+   * a write, but not impossible. `false` turns the waiting off.
    *
-   * `false` accepts the risk of a failover, and turns off the start-up warning about it.
+   * With `{ count }`, that many replicas must confirm within `timeout` (default `'100ms'`). If fewer do, the call fails
+   * with `LockUnavailableError`, and the store does not open.
    * @default undefined
    */
   readonly waitReplicas?: { readonly count: number; readonly timeout?: Duration | undefined } | false | undefined;
@@ -91,7 +89,7 @@ const SHAPE = {
 } as const;
 
 const replicas = nested('{ count, timeout } or false', {
-  count: rules.count(1, Infinity, ': the number of replicas that must confirm a lock'),
+  count: rules.count(1, Infinity, ': the number of replicas that must confirm a write'),
   timeout: rules.durationOr(100, 1),
 });
 const RULES = {
@@ -114,9 +112,8 @@ const RULES = {
   ...DATA_LOSS_RULES,
 } satisfies RulesFor<RedisStoreOptions>;
 
-export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options' | 'waitReplicas'> {
+export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options'> {
   readonly source: ClientSource<RedisClient | RedisGroup>;
-  readonly waitReplicas: WaitReplicas | undefined;
 }
 
 /** @throws LockOptionsError */
@@ -124,30 +121,28 @@ export function readRedisOptions(given: RedisStoreOptions, callSite: string = SH
   const isAddressInOptions =
     isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
   const shape = isAddressInOptions ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
-  const { client, url, options, waitReplicas, ...settings } = readOptions(shape, RULES, given);
-  if (waitReplicas) refuseKeyPrefix(client);
+  const { client, url, options, ...settings } = readOptions(shape, RULES, given);
+  if (settings.waitReplicas) refuseKeyPrefix(client, callSite);
   return {
     ...settings,
     source: client === undefined ? readClientSettings(url, options, callSite) : { client },
-    waitReplicas: waitReplicas || undefined,
   };
 }
 
-function refuseKeyPrefix(client: object | undefined): void {
+function refuseKeyPrefix(client: object | undefined, callSite: string): void {
   let keyPrefix: unknown = '';
   if (isIoredisCluster(client)) keyPrefix = (client.options as { keyPrefix?: unknown }).keyPrefix ?? '';
   else if (isNodeRedisCluster(client)) keyPrefix = appliedKeyPrefix(client);
   if (keyPrefix === undefined) {
     throw optionError(
-      SHAPE.callSite,
+      callSite,
       'waitReplicas needs the keyPrefix of a cluster client, which cannot be read in this version of node-redis. Use the tested version, 6.4',
     );
   }
   if (!keyPrefix) return;
   throw optionError(
-    SHAPE.callSite,
-    `waitReplicas cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: waitReplicas sends commands directly ` +
-      'to a node, which bypasses keyPrefix. Set waitReplicas: false, or give this store alone a client without keyPrefix and ' +
-      `a prefix of its own, which changes the names of its locks. ${BEFORE_CHANGING_STORE}`,
+    callSite,
+    `waitReplicas.count cannot be combined with the keyPrefix ${show(keyPrefix)} of a cluster client: it sends commands directly ` +
+      'to a node, which bypasses keyPrefix. Remove waitReplicas. The store then waits for one replica while there is one',
   );
 }

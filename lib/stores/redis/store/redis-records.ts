@@ -19,6 +19,7 @@ import { clusteredArgument, publishing } from '../client/common-scripts.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
+import type { Write } from './redis-replicas.js';
 import { RedisServer } from './redis-server.js';
 
 /**
@@ -30,7 +31,7 @@ const MAX_IN_FLIGHT = 64;
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
   RedisStoreOptions,
-  'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout' | 'allowDataLoss'
+  'client' | 'url' | 'options' | 'prefix' | 'commandTimeout' | 'connectTimeout' | 'waitReplicas' | 'allowDataLoss'
 >;
 
 /**
@@ -80,6 +81,8 @@ redis.call('PEXPIRE', KEYS[1], ARGV[3])
 return {0, '', ''}
 `,
 );
+
+const isAcquired = ({ state }: RecordState): boolean => state === 'acquired';
 
 /**
  * Reads a record.
@@ -208,18 +211,28 @@ class RedisRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const args = [owner, fingerprint, wholeMs(lockTtl)];
-    const found = await trackingUnsent((onSend) =>
-      this.#inTurn(this.#acquisitions, signal, () => this.#run(acquireScript, key, args, { signal, onSend })),
-    );
+    const inTurn = this.#turnsOf(this.#acquisitions, signal);
+    const keys = this.#keysOf(key);
+    const write = { script: acquireScript, keys, args, ttl: lockTtl, hasWritten: isAcquired, inTurn };
+    const found = await trackingUnsent((onSend) => this.#write(write, { signal, onSend }));
     // The caller may now wait for a notification.
     if (found.state === 'in-flight') this.#lifecycle.current?.server.subscriptions.verify();
     return found;
   }
 
   async complete(key: string, owner: string, response: unknown, ttl: number): Promise<boolean> {
-    return this.#inTurn(this.#completions, undefined, () =>
-      this.#run(completeScript, key, [owner, wholeMs(ttl), ...this.#announcement(key), JSON.stringify(response)]),
-    );
+    const announcement = this.#announcement(key);
+    return this.#write({
+      script: completeScript,
+      keys: this.#keysOf(key),
+      get args() {
+        return [owner, wholeMs(ttl), ...announcement, JSON.stringify(response)];
+      },
+      ttl,
+      hasWritten: Boolean,
+      isFinal: true,
+      inTurn: this.#turnsOf(this.#completions),
+    });
   }
 
   async release(key: string, owner: string): Promise<boolean> {
@@ -227,7 +240,8 @@ class RedisRecords implements RecordStore {
   }
 
   extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
-    return this.#run(extendScript, key, [owner, wholeMs(lockTtl)]);
+    const args = [owner, wholeMs(lockTtl)];
+    return this.#write({ script: extendScript, keys: this.#keysOf(key), args, ttl: lockTtl, hasWritten: Boolean });
   }
 
   inspect(key: string): Promise<LiveRecord | undefined> {
@@ -246,6 +260,10 @@ class RedisRecords implements RecordStore {
     return this.#lifecycle.close();
   }
 
+  #keysOf(key: string): string[] {
+    return [`${this.#channel}:${key}`];
+  }
+
   #announcement(key: string): string[] {
     return [this.#channel, key, clusteredArgument(this.#lifecycle.get().server.driver)];
   }
@@ -254,22 +272,28 @@ class RedisRecords implements RecordStore {
   async #probe(server: RedisServer): Promise<void> {
     const owner = randomBytes(16).toString('hex');
     const name = `${this.#channel}:probe:${owner}`;
-    await server.connection.run(acquireScript, [name], [owner, '', wholeMs(PROBE_TTL_MS)]);
+    const args = [owner, '', wholeMs(PROBE_TTL_MS)];
+    await server.replicas.run({ script: acquireScript, keys: [name], args, ttl: PROBE_TTL_MS, hasWritten: isAcquired });
     await server.requireSameDatabase(name);
     await server.connection.run(releaseScript, [name], [owner]);
-    await server.connection.run(acquireScript, [name], [owner, '', wholeMs(PROBE_TTL_MS)]);
+    await server.connection.run(acquireScript, [name], args);
     // An expiry of 0 deletes the record.
     await server.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
   }
 
   /** A client for several nodes is not throttled, because a silent node would hold up the others. */
-  #inTurn<T>(throttle: Throttle, signal: AbortSignal | undefined, request: () => Promise<T>): Promise<T> {
-    return this.#lifecycle.get().server.driver.ordered ? throttle.run(signal, request) : request();
+  #turnsOf(throttle: Throttle, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
+    return (request) => (this.#lifecycle.get().server.driver.ordered ? throttle.run(signal, request) : request());
   }
 
-  async #run<T>(what: RedisScript<T>, key: string, args: string[], options?: CallOptions): Promise<T> {
+  async #write<T>(write: Write<T>, options?: CallOptions): Promise<T> {
+    const { replicas } = this.#lifecycle.get().server;
+    return (await replicas.run(write, options)).reply;
+  }
+
+  async #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
     const { connection } = this.#lifecycle.get().server;
-    return (await connection.run(what, [`${this.#channel}:${key}`], args, options)).reply;
+    return (await connection.run(what, this.#keysOf(key), args)).reply;
   }
 }
 

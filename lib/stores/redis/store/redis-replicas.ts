@@ -3,15 +3,39 @@ import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-c
 import type { RedisNode } from '../client/redis-driver.js';
 import { integerOf, textOf, type RedisScript } from '../client/redis-script.js';
 
-/** The number of replicas that must confirm a lock, and the time that they have. */
+/** The number of replicas that must confirm a write, and the time that they have. */
 export interface WaitReplicas {
   readonly count: number;
   /** The timeout of WAIT, in ms. */
   readonly timeout: number;
 }
 
+/** The call of a script whose writes a failover must not lose. */
+export interface Write<T> {
+  readonly script: RedisScript<T>;
+  readonly keys: readonly string[];
+  /** Read only in the call's turn, so that a getter can put off the encoding of a large record. */
+  readonly args: readonly string[];
+  /** The lease that the script grants or renews, in ms. */
+  readonly ttl: number;
+  readonly hasWritten: (reply: T) => boolean;
+  /** Whether it must not be repeated, because a repeat would find its own write, and report a failure. */
+  readonly isFinal?: boolean;
+  /** Limits the scripts in flight. A call that waits for the replicas has left its turn. */
+  readonly inTurn?: <R>(request: () => Promise<R>) => Promise<R>;
+}
+
+/** Runs writes as the option `waitReplicas` says. */
+export interface Replicas {
+  /** Called after the start-up checks, with a key that the store's user may access. */
+  open?(key: string): Promise<void>;
+  run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>>;
+}
+
+export const atOnce = <R>(request: () => Promise<R>): Promise<R> => request();
+
 /**
- * Waits for replicas to confirm the writes of a connection.
+ * Requires replicas to confirm the writes of a connection.
  *
  * WAIT covers only the writes of its own connection, so it would succeed immediately after a reconnect. The
  * connection's identity must therefore be the same before the script and after WAIT. WAIT also blocks its connection,
@@ -19,7 +43,7 @@ export interface WaitReplicas {
  *
  * @see https://redis.io/docs/latest/commands/wait/
  */
-export class ReplicaConfirmations {
+export class ReplicaConfirmations implements Replicas {
   /** By connection: the WAIT in flight, and the one that is queued behind it. */
   readonly #inFlight = new Map<string, Promise<number>>();
   readonly #next = new Map<string, Promise<number>>();
@@ -28,24 +52,21 @@ export class ReplicaConfirmations {
   constructor(
     private readonly settings: WaitReplicas,
     private readonly connection: RedisConnection,
+    private readonly subject: 'lock' | 'record' = 'lock',
   ) {}
 
-  /** Runs a script, and waits for the replicas if `hasWritten` says so. */
-  async run<T>(
-    script: RedisScript<T>,
-    keys: readonly string[],
-    args: readonly string[],
-    hasWritten: (reply: T) => boolean,
-    options?: CallOptions,
-  ): Promise<TimedReply<T>> {
+  async run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>> {
     const { connection } = this;
+    const { script, keys, hasWritten, inTurn = atOnce } = write;
     const [key = ''] = keys;
-    await connection.ready(key, options);
-    // The script and WAIT go directly to one node, bypassing cluster routing.
-    const node = await connection.request(() => connection.driver.node(key), key);
-    const before = connection.request(() => this.#identityOf(node), key);
-    before.catch(() => undefined);
-    const result = await connection.run(script, keys, args, { ...options, node });
+    const { node, before, result } = await inTurn(async () => {
+      await connection.ready(key, options);
+      // The script and WAIT go directly to one node, bypassing cluster routing.
+      const node = await connection.request(() => connection.driver.node(key), key);
+      const before = connection.request(() => this.#identityOf(node), key);
+      before.catch(() => undefined);
+      return { node, before, result: await connection.run(script, keys, write.args, { ...options, node }) };
+    });
     // Twice the timeout, because this WAIT may be queued behind one that is in flight.
     const timeout = 2 * this.settings.timeout + connection.timeout;
     if (hasWritten(result.reply)) await connection.request(() => this.#confirm(node, before), key, timeout);
@@ -62,7 +83,7 @@ export class ReplicaConfirmations {
     const acknowledged = await this.#enqueue(node, await before);
     if (acknowledged >= count) return;
     throw new LockStoreError(
-      `redis at ${this.connection.address}: ${acknowledged} of ${count} replicas confirmed the lock within ${timeout} ms (waitReplicas)`,
+      `redis at ${this.connection.address}: ${acknowledged} of ${count} replicas confirmed the ${this.subject} within ${timeout} ms (waitReplicas)`,
     );
   }
 
@@ -106,7 +127,7 @@ export class ReplicaConfirmations {
     ]);
     if (after === identity) return integerOf(acknowledged);
     throw new LockStoreError(
-      `redis at ${this.connection.address}: the connection was lost before replicas confirmed the lock`,
+      `redis at ${this.connection.address}: the connection was lost before replicas confirmed the ${this.subject}`,
     );
   }
 }

@@ -11,6 +11,8 @@ import { infoField } from '../client/redis-script.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import { detectHashSlots, evictionRisks, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
+import { atOnce, ReplicaConfirmations, type Replicas } from './redis-replicas.js';
+import { ReplicaWaits } from './replica-waits.js';
 
 const SNAPSHOTS_ONLY = {
   setting: 'neither an append-only file nor a replica',
@@ -48,6 +50,7 @@ interface StoreProfile {
 export class RedisServer {
   /** The pub/sub connection. It connects at the first subscription. */
   readonly subscriptions: Subscriptions;
+  readonly replicas: Replicas;
 
   private constructor(
     readonly driver: RedisDriver,
@@ -56,6 +59,7 @@ export class RedisServer {
     private readonly profile: StoreProfile,
   ) {
     const { commandTimeout: timeout, pollInterval } = settings;
+    this.replicas = replicasOf(connection, settings, profile);
     this.subscriptions = new Subscriptions(connection, {
       timeout,
       pollInterval,
@@ -133,7 +137,9 @@ export class RedisServer {
     await this.connection.requirePrimary(probe);
     const risks = findings.flatMap((each) => each.risks);
     const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
-    return [...checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords'), ...incidents];
+    const warnings = checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords');
+    await this.replicas.open?.(probe);
+    return [...warnings, ...incidents];
   }
 
   /** Examines the primary that serves the key `name`. */
@@ -158,4 +164,17 @@ export class RedisServer {
     this.connection.close(closedError('redis'));
     await closeDriver(this.driver, this.settings.commandTimeout);
   }
+}
+
+function replicasOf(
+  connection: RedisConnection,
+  { waitReplicas }: RedisSettings,
+  { keeps, warn }: StoreProfile,
+): Replicas {
+  if (waitReplicas === undefined) return new ReplicaWaits(connection, warn);
+  if (waitReplicas) return new ReplicaConfirmations(waitReplicas, connection, keeps === 'locks' ? 'lock' : 'record');
+  return {
+    run: (write, options) =>
+      (write.inTurn ?? atOnce)(() => connection.run(write.script, write.keys, write.args, options)),
+  };
 }

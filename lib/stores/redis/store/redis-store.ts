@@ -26,7 +26,6 @@ import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
-import { ReplicaConfirmations } from './redis-replicas.js';
 import { isGranted, lockBatch } from './redis-scripts.js';
 import { RedisServer } from './redis-server.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
@@ -158,7 +157,7 @@ class RedisResources implements ClientResources {
     settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
-    const { connection, driver, subscriptions } = server;
+    const { connection, driver, subscriptions, replicas } = server;
     this.subscriptions = subscriptions;
     const decline = (lock: string, owner: string): void => {
       const key = keys.keyOf(lock);
@@ -170,7 +169,6 @@ class RedisResources implements ClientResources {
     const queue = { queueTtl, reservationTtl: settings.reservationTtl, clustered: driver.clustered, wake: keys.wake };
     this.#notified = queueArgument({ ...queue, channelId: this.wakeUps.channelId });
     const polling = queueArgument({ ...queue, channelId: NO_CHANNEL });
-    const replicas = settings.waitReplicas && new ReplicaConfirmations(settings.waitReplicas, connection);
     this.locks = new RedisLocks(connection, keys, () => (subscriptions.isLive ? this.#notified : polling), replicas);
   }
 
