@@ -4,17 +4,27 @@ const MAX_LENGTH = 500;
 const TRUNCATED_LENGTH = 40;
 
 /**
- * Formats a value for an error message, as it would appear in source code. Removes the credentials from a URL, and
+ * Formats a value for an error message, as it would appear in source code. Removes what may be a password, and
  * shows only the start of a long string, which a client may have sent.
  */
 export function show(value: unknown): string {
-  if (typeof value === 'string') return `'${truncated(withoutCredentials(value))}'`;
+  if (typeof value === 'string') return `'${truncated(withoutSecrets(value))}'`;
   if (typeof value === 'function') return 'a function';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'object' && value !== null) {
     return Array.isArray(value) ? 'an array' : `an object (${typeNameOf(value)})`;
   }
   return String(value);
+}
+
+/** Like {@link show}, for a key or a template. Unless it has a URL, its `@` and `=` are ordinary text. */
+export function showKey(key: unknown): string {
+  return typeof key === 'string' && !key.includes('://') ? `'${truncated(key)}'` : show(key);
+}
+
+/** Like {@link show}, where an object is expected. A string there is often an address, or a password alone. */
+export function showKind(value: unknown): string {
+  return typeof value === 'string' ? 'a string' : show(value);
 }
 
 /** Returns the name of a built-in type, or else that of the object's class. */
@@ -30,11 +40,20 @@ function truncated(text: string): string {
 }
 
 /**
- * Avoids a regular expression: the input may come from a request, and a search from each `://` would take quadratic
- * time.
+ * Removes what may be a password from text that may be an address. Whatever the format, a password stands before an
+ * `@`, or after the `=` or `":` of a parameter, and it can contain each of these. So only the protocol is kept, and
+ * what is between the last `@` and the first parameter.
+ *
+ * The text may come from a request, so each search takes linear time.
  */
-function withoutCredentials(text: string): string {
-  const start = text.indexOf('://');
-  const end = text.lastIndexOf('@');
-  return start < 0 || end < start ? text : `${text.slice(0, start)}://…${text.slice(end)}`;
+export function withoutSecrets(text: string): string {
+  const protocol = /^["'\s]*[a-z][\w+.-]*:\/\//i.exec(text)?.[0] ?? '';
+  const at = text.lastIndexOf('@');
+  const parameter = /=|["']\s*:/.exec(text);
+  const end = parameter === null ? text.length : parameter.index + parameter[0].length;
+  if (at >= end) return `${protocol}…`;
+  const address = text.slice(Math.max(at, protocol.length), end);
+  // An unquoted '#' in an .env file cuts a URL off before its '@'. The password is then in place of the port.
+  if (at < 0 && protocol !== '' && /^[^:/?[]*:(?!\d{1,5}(?:[/?,;]|$))/.test(address)) return `${protocol}…`;
+  return `${protocol}${at > protocol.length ? '…' : ''}${address}${end < text.length ? '…' : ''}`;
 }

@@ -9,6 +9,7 @@ describe('input that provokes backtracking', () => {
   it('is shown in a message', () => {
     expect(show('://'.repeat(SIZE))).toMatch(/^'[:/]+…'$/);
     expect(show(`redis${'://'.repeat(SIZE)}@@host`)).toBe("'redis://…@host'");
+    for (const text of ['a', '" ', ' ', 'a:']) expect(show(`"${text.repeat(SIZE)}`)).toHaveLength(43);
   });
 
   it('is checked as a URL', () => {

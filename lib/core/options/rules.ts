@@ -1,4 +1,4 @@
-import { show } from '../../utils/show.js';
+import { show, showKind } from '../../utils/show.js';
 import type { Clock, LockStore } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
 import { parseDuration, type Duration, type DurationRule } from './duration.js';
@@ -41,7 +41,7 @@ export function check<T>(allowed: string, test: (value: unknown) => boolean): Ru
 
 /** Creates a rule for an option that may contain a secret. Errors do not quote string values. */
 export function secret<T>(allowed: string, test: (value: unknown) => boolean): Rule<T> {
-  return must(allowed, (value) => (test(value) ? undefined : typeof value === 'string' ? 'a string' : show(value)));
+  return must(allowed, (value) => (test(value) ? undefined : showKind(value)));
 }
 
 export function optional<T>(rule: Rule<T>): Rule<T | undefined> {
@@ -98,7 +98,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 
 /** Creates a rule for an object that has all of `methods`. */
 export function having<T>(allowed: string, ...methods: readonly string[]): Rule<T> {
-  return check(allowed, (value) => methodsMissing(value, methods).length === 0);
+  return secret(allowed, (value) => methodsMissing(value, methods).length === 0);
 }
 
 export function methodsMissing<Name extends PropertyKey>(value: unknown, methods: readonly Name[]): Name[] {
@@ -126,6 +126,6 @@ export const store: Rule<LockStore> = (value, name, callSite) => {
       : 'Pass the result of redisStore(), postgresStore() or another store factory';
   throw optionError(
     callSite,
-    `${name} is ${show(value)}, which is not a store (it has no ${missing.join('(), no ')}()). ${fix}`,
+    `${name} is ${showKind(value)}, which is not a store (it has no ${missing.join('(), no ')}()). ${fix}`,
   );
 };

@@ -98,7 +98,7 @@ describe('module options', () => {
     [{}, /neither store nor stores is given/],
     [{ store, stores: { a: store } }, /both store and stores are given/],
     [{ stores: {} }, /stores is empty/],
-    [{ store: 'redis' }, /store is 'redis', which is not a store/],
+    [{ store: 'redis' }, /store is a string, which is not a store/],
     [{ store: {} }, /no open\(\), no acquire\(\)/],
     [{ stores: { a: store, b: store } }, /none of the stores "a", "b" is the default/],
     [{ stores: { a: store }, defaultStore: 'b' }, /defaultStore is 'b', but the stores are "a"/],

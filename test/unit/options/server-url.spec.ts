@@ -85,7 +85,8 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
   it('reports an empty string', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
 
   // Redis URLs have no parameter whose value may contain an '@'.
-  const withQuery = protocol === 'redis' ? [] : ['://host?a=b@c', '://app:secret@host/0?a=b&user=me@server&c=d=e@f'];
+  const withQuery =
+    protocol === 'redis' ? [] : ['://host?user=b@c', '://app:secret@host/0?user=me@server&password=d=e@f'];
   it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', ...withQuery])(
     '%s is accepted',
     (url) => {
@@ -94,9 +95,8 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
   );
 });
 
-// With '?' and then '=', a password can form a valid URL. SECURITY.md states that limit.
-describe("a password with unescaped characters other than '='", () => {
-  const PIECES = ['@', '/', '?', '#', '&', ':', ',', '12', 'hunter2'];
+describe('a password with unescaped characters', () => {
+  const PIECES = ['@', '/', '?', '?c=', '#', '&', ':', ',', '12', 'hunter2'];
   const sequences = (length: number): string[] =>
     length === 0 ? [''] : sequences(length - 1).flatMap((start) => PIECES.map((piece) => start + piece));
   const passwords = [1, 2, 3, 4].flatMap(sequences);
