@@ -12,7 +12,7 @@ import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.
 import type { CallIdentity, IdempotencyRuntime } from './idempotency-runtime.js';
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
-import { operationName, refuseUnscopedHeader, type Operation } from './operation.js';
+import { nameAdvice, operationName, refuseConstantKey, refuseUnscopedHeader, type Operation } from './operation.js';
 import { headerOrigin, requestOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
@@ -45,7 +45,8 @@ interface Settings {
 export function byArguments(source: string | KeyFunction, settings: Settings, info: MethodInfo): KeyStrategy {
   const { callSite } = info;
   const { shared, fingerprint } = settings;
-  const keysOf = keyResolver(source, info);
+  const keysOf = keyResolver(source, { ...info, withFunction: nameAdvice(source, settings.name) });
+  refuseConstantKey(source, info);
   refuseUnscopedHeader(source, info);
   const operation = { name: operationName(source, settings.name, callSite), shared, key: source, info };
   const keyValues = new WeakMap<RouteParameters, KeyValue[]>();

@@ -2,7 +2,7 @@
 import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
-import { show } from '../utils/show.js';
+import { show, showKey } from '../utils/show.js';
 import { SCOPE_EXAMPLE } from './caller.js';
 import { isFromClient, valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 
@@ -83,7 +83,25 @@ export function operationName(key: string | KeyFunction, given: string | undefin
   if (/[\p{L}\p{N}]/u.test(name)) return new NameTemplate(name, callSite);
   throw optionError(
     callSite,
-    `the key does not name the operation, ${advice} Add a prefix, as in ${show(`send-receipt:${key}`)}`,
+    `the key does not name the operation, ${advice} Add a prefix, as in ${showKey(`send-receipt:${key}`)}`,
+  );
+}
+
+/** Returns the advice to name the operation as its template does, for a user who replaces that with a function. */
+export function nameAdvice(key: string | KeyFunction, given: string | undefined): string | undefined {
+  if (typeof key !== 'string' || given !== undefined) return undefined;
+  return `, and add { name: ${showKey(NameTemplate.withoutCall(key))} }, which keeps the records`;
+}
+
+/** @throws LockOptionsError if a method has arguments, and its template reads none */
+export function refuseConstantKey(
+  key: string | KeyFunction,
+  { method, arity = method.length, callSite }: MethodInfo,
+): void {
+  if (typeof key !== 'string' || NameTemplate.dependsOnCall(key) || arity === 0) return;
+  throw optionError(
+    callSite,
+    'the key has no <…> that depends on the call, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
   );
 }
 

@@ -1,7 +1,7 @@
 export { canonicalKey, mapIds } from './canonical-key.js';
+export { declaredName } from './foreign-placeholders.js';
 export {
   keyResolver,
-  literalKeyWarnings,
   readsRequest,
   type Call,
   type KeySource,
@@ -20,3 +20,4 @@ export {
 } from './lock-key.js';
 export { keepParameters } from './parameters.js';
 export { NameTemplate } from './template.js';
+export { isPattern, searchAsTyped, withoutNamespace, withoutWildcard } from './typed-key.js';

@@ -1,7 +1,8 @@
 import { section } from '../../utils/pages.js';
-import { show } from '../../utils/show.js';
+import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
-import { checkCount, checkKeys, checkLength, keyBuilder, refuseEmptySegment } from './lock-key.js';
+import { refuseForeignPlaceholders, type KeyContext } from './foreign-placeholders.js';
+import { checkCount, checkKeys, keyBuilder, refuseEmptySegment } from './lock-key.js';
 import {
   declaredParameters,
   parameterPaths,
@@ -37,17 +38,9 @@ export interface MethodInfo {
   readonly arity?: number | undefined;
   /** The location of the method, for error messages. */
   readonly callSite: string;
+  /** What else a key function needs in order to replace the template, for error messages. */
+  readonly withFunction?: string | undefined;
 }
-
-const PATH = String.raw`(?:\.[\p{ID_Continue}$-]+)*`;
-const NAME = String.raw`[\p{ID_Start}$_][\p{ID_Continue}$]*${PATH}`;
-/** Placeholder syntax of SpEL, Express, shells and format strings. A `:` within a word is only a separator. */
-const FOREIGN_PLACEHOLDER = new RegExp(
-  String.raw`(\{(?:${NAME}|\d+${PATH})\}|(?:[#$]|(?<![\p{ID_Continue}$]):)${NAME})`,
-  'u',
-);
-const PARAMETER_PATH = new RegExp(String.raw`^(?:${NAME}|\d+${PATH})$`, 'u');
-const SEGMENT = new RegExp(`(:${NAME})`, 'u');
 
 /**
  * Creates the function that derives a method's keys from a call.
@@ -60,10 +53,8 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   }
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   checkCount(templates, info.callSite);
-  let parameters: Parameters | undefined;
-  const resolvers = templates.map((template) =>
-    templateResolver(template, info, () => (parameters ??= parametersOf(info.method, info.callSite))),
-  );
+  const parameters = parametersOf(info.method, info.callSite);
+  const resolvers = templates.map((template) => templateResolver(template, info, parameters));
   const [only] = resolvers;
   if (only !== undefined && resolvers.length === 1) return (call) => [only(call)];
   return (call) => resolvers.map((resolve) => resolve(call));
@@ -75,30 +66,15 @@ export function readsRequest(key: unknown, { method, named, callSite }: MethodIn
   return hasPlaceholder && !named.has('ctx') && !parametersOf(method, callSite).has('ctx');
 }
 
-/** Returns a warning for each key that is only the name of a parameter. Other libraries substitute such a name. */
-export function literalKeyWarnings(source: KeySource, info: MethodInfo): string[] {
-  if (typeof source === 'function') return [];
-  const parameters = (): Parameters => parametersOf(info.method, info.callSite);
-  return [source]
-    .flat()
-    .filter((key) => PARAMETER_PATH.test(key) && isParameter(key.split('.')[0] as string, info, parameters))
-    .map(
-      (key) =>
-        `${info.callSite}: the key '${key}' is plain text, so all calls share one lock. Write '<${key}>' for the value of the parameter, ` +
-        `or pass a function to keep the literal text: () => '${key}'.`,
-    );
-}
-
-function templateResolver(template: unknown, info: MethodInfo, parameters: () => Parameters): (call: Call) => string {
+function templateResolver(template: unknown, info: MethodInfo, parameters: Parameters): (call: Call) => string {
   if (typeof template !== 'string') {
     throw new LockKeyError(
       `${info.callSite}: the key is ${show(template)}, but must be a template, a list of them, or a function.`,
     );
   }
+  refuseForeignPlaceholders(template, contextOf(template, info, parameters));
   const { start, placeholders } = parseTemplate(template, info.callSite);
   const literals = [start, ...placeholders.map(({ next }) => next)];
-  checkLength(literals.join(''), 'the key', info.callSite);
-  refuseForeignPlaceholders(literals, info.callSite, (root) => isParameter(root, info, parameters));
   refuseEmptySegment(literals, info.callSite);
   const parts = placeholders.map((placeholder) => ({
     name: `<${placeholder.text}>`,
@@ -108,9 +84,36 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: () =>
   return keyBuilder(start, parts, info.callSite);
 }
 
-function isParameter(root: string, { method, named }: MethodInfo, parameters: () => Parameters): boolean {
-  if (/^\d+$/.test(root)) return Number(root) < method.length;
-  return named.has(root) || (!isOneLetter(root) && parameters().has(root));
+function contextOf(template: string, info: MethodInfo, parameters: Parameters): KeyContext {
+  const { callSite, named } = info;
+  const count = parameterCount(info);
+  const names = [...new Set([...named.keys(), ...[...parameters.keys()].filter((name) => !isOneLetter(name))])];
+  const advise = (path: string): string => {
+    if (/^(this|ctx)\./.test(path)) return `Write <${path}> for its value.`;
+    if (count === 0) return `For a property of the instance, write <this.${path || 'property'}>.`;
+    const written = (suffix: string) => (names.length > 0 ? names : ['input']).map((name) => `<${name}${suffix}>`);
+    return (
+      (names.length > 0 ? '' : "Mark the parameter with @LockKey('input'). ") +
+      `Write ${written(`.${path || 'id'}`).join(' or ')} for a property, or ${written('').join(' or ')} for the parameter itself.`
+    );
+  };
+  const keyFunction = template.includes('<')
+    ? 'a function that builds the same text with lockKey'
+    : `a function, which keeps the key: () => ${showKey(template)}`;
+  return {
+    names: [...names, ...Array.from({ length: count }, (_, position) => String(position))],
+    allowsTag: () => count === 0,
+    advise,
+    literally: `pass ${keyFunction}${info.withFunction ?? ''}`,
+    callSite,
+  };
+}
+
+/** Without the compiler's count, a method with hidden names is taken to have one parameter at least. */
+function parameterCount({ method, arity }: MethodInfo): number {
+  if (arity !== undefined) return arity;
+  const { names, isComplete } = declaredParameters(method);
+  return Math.max(names.length, method.length, isComplete ? 0 : 1);
 }
 
 /** Minifiers assign one-letter names, so such a name in the compiled source may belong to a different parameter. */
@@ -118,13 +121,13 @@ function isOneLetter(name: string): boolean {
   return /^.$/u.test(name);
 }
 
-function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Parameters): (call: Call) => unknown {
+function reader(placeholder: Placeholder, info: MethodInfo, parameters: Parameters): (call: Call) => unknown {
   const { path, root } = placeholder;
   const follow = (value: unknown) => path.reduce(property, value);
   const position = /^\d+$/.test(root) ? Number(root) : info.named.get(root);
   if (position !== undefined) return ({ args }) => follow(args[position]);
   if (root === 'this' && path.length > 0) return ({ self }) => follow(self);
-  const read = parameters().get(root);
+  const read = parameters.get(root);
   if (read === undefined && root === 'ctx' && path.length > 0) {
     refuseHiddenContext(placeholder, info);
     return ({ request, isUnlocked }) => {
@@ -133,7 +136,7 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
       return follow(current ?? refuseMissingRequest(placeholder, info));
     };
   }
-  const parameter = requireReadable(read, placeholder, info, parameters());
+  const parameter = requireReadable(read, placeholder, info, parameters);
   return ({ args }) => follow(parameter(args));
 }
 
@@ -141,11 +144,11 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: () => Pa
  * Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one
  * argument two keys.
  */
-function refuseHiddenContext({ text }: Placeholder, { method, named, arity, callSite }: MethodInfo): void {
-  const { names, isComplete } = declaredParameters(method);
+function refuseHiddenContext({ text }: Placeholder, info: MethodInfo): void {
+  const { method, named, callSite } = info;
+  const { names } = declaredParameters(method);
   const marked = new Set(named.values());
-  // Without the compiler's count, a method with hidden names is taken to have one parameter at least.
-  const count = arity ?? Math.max(names.length, method.length, isComplete ? 0 : 1);
+  const count = parameterCount(info);
   const isRenamed = (name: string): boolean => isOneLetter(name) || /^ctx\$?\d+$/.test(name);
   const hidden = Array.from({ length: count }, (_, position) => position).find(
     (position) => !marked.has(position) && (names[position]?.some(isRenamed) ?? true),
@@ -210,30 +213,4 @@ function alternativesTo({ root, path }: Placeholder, method: AnyFunction): strin
     return `${forParameter} For a destructured property, mark its parameter with @LockKey('input'), and use ${written([`input.${root}`])}.`;
   const forProperty = `For a destructured property, use ${written(matching)}.`;
   return declared.every((each) => each.includes('.')) ? forProperty : `${forParameter} ${forProperty}`;
-}
-
-/**
- * Rejects a parameter written in another library's placeholder syntax: it would be literal text, and all calls would
- * share one key. In a key without placeholders, it also rejects a segment that is named like a parameter.
- *
- * @param literals the text between the placeholders
- */
-function refuseForeignPlaceholders(
-  literals: readonly string[],
-  callSite: string,
-  isParameter: (name: string) => boolean,
-): void {
-  const [only = ''] = literals;
-  const forms = literals.length === 1 ? [FOREIGN_PLACEHOLDER, SEGMENT] : [FOREIGN_PLACEHOLDER];
-  // The 'x' stands for the preceding placeholder, so that a ':' after it counts as a separator.
-  const found = literals
-    .map((text, index) => (index === 0 ? text : `x${text}`))
-    .flatMap((text) => forms.flatMap((form) => [...text.matchAll(new RegExp(form, 'gu'))].map(([match]) => match)))
-    .find((match) => isParameter((/[^{}#$:.]+/.exec(match) ?? [''])[0]));
-  if (found === undefined) return;
-  const name = found.replace(/^[{#$:]|\}$/g, '');
-  throw new LockKeyError(
-    `${callSite}: ${found} is plain text in a key. Write <${name}> for the parameter's value` +
-      (forms.length === 1 ? '.' : `, or pass a function to keep the literal text: () => '${only}'.`),
-  );
 }

@@ -1,5 +1,5 @@
 import { unwrapBsonId } from '../../utils/bson-id.js';
-import { show } from '../../utils/show.js';
+import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { hasMethod, isObject } from '../options/rules.js';
 
@@ -27,7 +27,7 @@ export function checkKey(key: unknown, callSite: string, several?: string): stri
   const placeholder = PLACEHOLDER.exec(text)?.[0];
   if (placeholder === undefined) return text;
   throw new LockKeyError(
-    `${callSite}: the key ${show(text)} has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
+    `${callSite}: the key ${showKey(text)} has ${placeholder === '${' ? "a '${'" : `'${placeholder}'`}, which is not substituted here, so all calls would share one key. ` +
       'Write lockKey`order:${id}`, with backticks. Nothing was locked.',
   );
 }
@@ -58,7 +58,7 @@ export function checkText(key: unknown, callSite: string, several?: string): str
 export function checkLength(text: string, name: string, callSite: string): string {
   if (text.length <= MAX_KEY_LENGTH) return text;
   throw new LockKeyError(
-    `${callSite}: ${name} ${show(text)} has ${text.length} characters, but a key can have at most ${MAX_KEY_LENGTH} after escaping. ` +
+    `${callSite}: ${name} ${showKey(text)} has ${text.length} characters, but a key can have at most ${MAX_KEY_LENGTH} after escaping. ` +
       "Replace a long value with its hash: createHash('sha256').update(value).digest('hex'). Nothing was locked.",
   );
 }

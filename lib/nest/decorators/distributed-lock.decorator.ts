@@ -1,10 +1,8 @@
-import { Logger } from '@nestjs/common';
 import type { Observable } from 'rxjs';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { keyResolver, literalKeyWarnings, readsRequest, type KeySource } from '../../core/keys/index.js';
+import { keyResolver, readsRequest, type KeySource } from '../../core/keys/index.js';
 import {
   checkTemplates,
-  durationUnitWarnings,
   lockRulesExcept,
   optionError,
   readOptions,
@@ -12,7 +10,7 @@ import {
   type LockOptions,
   type RulesFor,
 } from '../../core/options/index.js';
-import { show } from '../../utils/show.js';
+import { showKey } from '../../utils/show.js';
 import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
 import { addLockMetadata, generatedHandlers, type ReturnShape } from '../lock-metadata.js';
 import { injectRuntimeRef } from '../runtime-ref.js';
@@ -111,7 +109,6 @@ const RULES = {
   abortOnDisconnect: rules.optional(rules.bool),
 } satisfies RulesFor<DistributedLockOptions>;
 
-const logger = new Logger('DistributedLock');
 const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIterable: lockedAsyncIterable } as const;
 
 /**
@@ -155,7 +152,7 @@ export function DistributedLock<A extends readonly unknown[], C extends 'throw' 
 
 function lockedBy(key: KeySource, options: object) {
   return (target: object, name: string | symbol, descriptor: TypedPropertyDescriptor<Method>) => {
-    const use = `@DistributedLock(${typeof key === 'function' ? '…' : show(key)})`;
+    const use = `@DistributedLock(${typeof key === 'function' ? '…' : showKey(key)})`;
     const method = decoratedMethod(use, target, name, descriptor);
     const callSite = `${use} on ${target.constructor.name}.${String(name)}`;
     if (generatedHandlers(target, name).length > 0) {
@@ -181,8 +178,6 @@ function lockedBy(key: KeySource, options: object) {
       ...(typeof onContended === 'string' && { onContended }),
     };
     if (typeof key !== 'function') checkTemplates(given.template, [key].flat(), callSite);
-    for (const warning of [...durationUnitWarnings(given, callSite), ...literalKeyWarnings(key, info)])
-      logger.warn(warning);
     const shape = returns ?? returnShape(target, name, method, callSite);
     refuseAsync(method, shape, callSite);
     if (abortOnDisconnect || readsRequest(key, info)) requireRequest(target, name, callSite);

@@ -194,8 +194,8 @@ describe('a key template', () => {
     ['<orderId><dto.id>', /have no separator/],
     ['order:<ordrId>', /no parameter "ordrId".*available: <orderId>, <dto>.*@LockKey\('ordrId'\)/],
     ['order:<this>', /no parameter "this"/],
-    ['order:${orderId}', /plain text here.*written <parameter>/],
-    ['order:#{orderId}', /plain text here/],
+    ['order:${orderId}', /plain text.*Write <orderId> for the parameter's value\.$/],
+    ['order:#{orderId}', /Write <orderId>/],
     ['order:{orderId}', /Write <orderId>/],
     ['order:{dto.id}', /Write <dto.id>/],
     ['order:<ctx>', /no parameter "ctx"/],
@@ -208,7 +208,7 @@ describe('a key template', () => {
     ['order:orderId', /Write <orderId>.*\(\) => 'order:orderId'/],
     ['order:{0}', /Write <0>/],
     ['item:<dto.id>/:orderId', /Write <orderId>/],
-    ['order::id', /empty segment/],
+    ['order::all', /empty segment/],
     ['order::<orderId>', /empty segment/],
     [':<orderId>', /empty segment/],
     ['order:<orderId>:', /empty segment/],
@@ -225,8 +225,8 @@ describe('a key template', () => {
 
 it.each([
   ['order:<orderId>:dto', 'order:7:dto'],
-  ['orderId', 'orderId'],
   ['shard:0', 'shard:0'],
+  ['{<orderId>}:dto', '{7}:dto'],
   ['order:{1tag}:#5:$', 'order:{1tag}:#5:$'],
 ])('the template %p may contain words that are also parameter names', (template, key) => {
   const pay = method({

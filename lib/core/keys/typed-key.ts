@@ -1,0 +1,44 @@
+// Reads a key or a prefix as an operator types it. Any text can be a key, so the text itself is always looked up too.
+
+/** `*` of a shell or of Redis, `%` of SQL, or `.*` of a regular expression. */
+const FINAL_WILDCARD = /(?:\.[*+]\$?|\*\*?|%)$/;
+/** Wildcards, anchors, character classes and placeholders. A `%` before two hexadecimal digits is an escape. */
+const PATTERN = /\*|%(?![\da-f]{2})|^\^|\.\+|\\[dw]|\?(?=:|$)|\[\^?\w-\w|<\w[\w.]*>/i;
+/** What `redis-cli` shows for a lock, its queue or its holders, or the start of that. */
+const REDIS_NAME = /^"?\{[^{}]+?::(.*?)(?:\}(?::queue|:holders)?)?"?$/s;
+/** The start of an ID. The engine converts only a whole one to lower case. */
+const FINAL_DIGITS = /(?<![\dA-Za-z%-])[\dA-F-]+$/;
+
+export const isPattern = (typed: string): boolean => PATTERN.test(typed);
+
+/** Removes a wildcard from the end of a prefix. Keys that really contain it start with the result too. */
+export const withoutWildcard = (typed: string): string => typed.replace(FINAL_WILDCARD, '');
+
+/**
+ * Removes what a store puts around a key, as the server's own tools show it.
+ *
+ * @param description that of the store, which names its prefix
+ */
+export function withoutNamespace(typed: string, description = ''): string {
+  const key = REDIS_NAME.exec(typed)?.[1];
+  if (key !== undefined) return key;
+  const prefix = /prefix "(.+)"$/.exec(description)?.[1];
+  if (prefix === undefined || !typed.startsWith(prefix)) return typed;
+  const rest = typed.slice(prefix.length);
+  return /\W$/.test(prefix) || rest.startsWith(':') ? rest.replace(/^::?/, '') : typed;
+}
+
+/** Returns the first result of a search that has found something, trying the text as it was typed first. */
+export async function searchAsTyped<Result>(
+  typed: string,
+  description: string | undefined,
+  search: (text: string) => Promise<Result>,
+  isEmpty: (result: Result) => boolean,
+): Promise<Result> {
+  const key = withoutNamespace(typed, description);
+  const lowerCase = withoutWildcard(key).replace(FINAL_DIGITS, (digits) => digits.toLowerCase());
+  let result = await search(typed);
+  if (isEmpty(result) && key !== typed) result = await search(key);
+  if (isEmpty(result) && lowerCase !== withoutWildcard(key)) result = await search(lowerCase);
+  return result;
+}
