@@ -27,8 +27,11 @@ export interface LockInspectorOptions {
 export interface InspectorRoute {
   /** The path of the page, after the application's global prefix. @default 'locks' */
   readonly path?: string;
-  /** The guard or guards that control access to the page. Required with `NODE_ENV=production`. */
-  readonly guard?: InspectorGuard | readonly InspectorGuard[] | undefined;
+  /**
+   * The guard or guards that control access to the page. If a global guard or a proxy already admits only operators,
+   * pass `{ canActivate: () => true }`.
+   */
+  readonly guard: InspectorGuard | readonly InspectorGuard[];
   /** The modules that export the guard's dependencies. */
   readonly imports?: ModuleMetadata['imports'];
 }
@@ -61,25 +64,16 @@ export function readPath(path: unknown): string {
   return name(path, 'path', CALL_SITE).replace(/^\/|\/$/g, '');
 }
 
-/** @throws LockOptionsError when a value is not a guard */
+/** @throws LockOptionsError unless `guard` is a guard, or a non-empty list of them */
 export function readGuards(guard: unknown): readonly InspectorGuard[] {
-  // An array may contain `undefined` after a circular import; that must fail instead of leaving the page unguarded.
-  const guards = guard === undefined ? [] : Array.isArray(guard) ? (guard as unknown[]) : [guard];
+  const guards: unknown[] = [guard].flat();
   const wrong = guards.findIndex((each) => !isGuard(each));
-  if (wrong < 0) return guards as InspectorGuard[];
+  if (wrong < 0 && guards.length > 0) return guards as InspectorGuard[];
   throw optionError(
     CALL_SITE,
-    `guard is ${show(guards[wrong])}, but must be a class or an object with canActivate(), as for @UseGuards()`,
-  );
-}
-
-/** @throws LockOptionsError when there is no guard and `NODE_ENV` is `production` */
-export function requireGuard(guards: readonly InspectorGuard[]): void {
-  if (guards.length > 0 || process.env['NODE_ENV'] !== 'production') return;
-  throw optionError(
-    CALL_SITE,
-    'a guard is required with NODE_ENV=production, because anyone who can reach the page could release locks. ' +
-      "Add one: LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })",
+    `guard is ${wrong < 0 ? 'an empty list' : show(guards[wrong])}, but must be a class or an object with canActivate(), as for @UseGuards(), ` +
+      'because anyone who can reach the page could release locks. Pass guard: OperatorGuard to forRoot(), or next to useFactory. ' +
+      'If you did, look for a circular import. If a global guard or a proxy already admits only operators, pass guard: { canActivate: () => true }',
   );
 }
 

@@ -1,4 +1,4 @@
-import { ConfigurableModuleBuilder, Inject, Logger, Module, type DynamicModule, type Type } from '@nestjs/common';
+import { ConfigurableModuleBuilder, Inject, Module, type DynamicModule, type Type } from '@nestjs/common';
 import { DiscoveryModule, HttpAdapterHost } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../nest/discovery/jobs.module.js';
@@ -9,7 +9,6 @@ import {
   readGuards,
   readInspectorOptions,
   readPath,
-  requireGuard,
   type InspectorRoute,
   type LockInspectorModuleAsyncOptions,
   type LockInspectorOptions,
@@ -18,8 +17,6 @@ import { inspectorController, routePage } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
 import { RecentEvents } from './recent-events.js';
-
-const logger = new Logger('LockInspector');
 
 const OPTIONS = Symbol('nestjs-distributed-lock:inspector-options');
 const CONTROLLER = Symbol('nestjs-distributed-lock:inspector-controller');
@@ -30,21 +27,11 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
 })
   .setClassMethodName('forRoot')
   .setFactoryMethodName('createLockInspectorOptions')
-  .setExtras<InspectorRoute>(
+  .setExtras<Omit<InspectorRoute, 'guard'> & { readonly guard: unknown }>(
     { path: 'locks', guard: undefined, imports: [] },
     (module, { path = 'locks', guard, imports = [] }) => {
-      const at = readPath(path);
-      const guards = readGuards(guard);
-      const settings = {
-        provide: INSPECTOR_SETTINGS,
-        inject: [OPTIONS],
-        useFactory: (options: unknown) => {
-          requireGuard(guards);
-          if (guards.length === 0) logger.warn(`/${at} has no guard: anyone who can reach it can release locks.`);
-          return readInspectorOptions(options);
-        },
-      };
-      const controller = inspectorController(at, guards);
+      const settings = { provide: INSPECTOR_SETTINGS, inject: [OPTIONS], useFactory: readInspectorOptions };
+      const controller = inspectorController(readPath(path), readGuards(guard));
       return {
         ...module,
         // Nest puts the imports of forRootAsync() in the module. Only its older versions repeat them in the extras.
@@ -56,6 +43,12 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
   )
   .build();
 
+/** The builder makes every extra option optional, but `guard` is required. */
+const ConfigurableModule: Type<object> & {
+  forRoot(options: LockInspectorOptions & InspectorRoute): DynamicModule;
+  forRootAsync(options: LockInspectorModuleAsyncOptions): DynamicModule;
+} = definition.ConfigurableModuleClass;
+
 /**
  * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
  * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
@@ -63,7 +56,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
  * @experimental It can change in any release.
  */
 @Module({ providers: [InspectorService, DeclaredLocks, JobHistory, RecentEvents] })
-export class LockInspectorModule extends definition.ConfigurableModuleClass {
+export class LockInspectorModule extends ConfigurableModule {
   @Inject(HttpAdapterHost) private readonly host!: HttpAdapterHost;
   @Inject(CONTROLLER) private readonly controller!: Type;
 
@@ -79,8 +72,8 @@ export class LockInspectorModule extends definition.ConfigurableModuleClass {
   /**
    * Configures the page.
    *
-   * @throws LockOptionsError when `path` or `guard` is invalid; at start-up, when another option is invalid or there is
-   * no guard in production
+   * @throws LockOptionsError when `path` is invalid, or `guard` is missing or invalid; at start-up, when another option
+   * is invalid
    */
   static override forRoot(options: LockInspectorOptions & InspectorRoute): DynamicModule {
     requireOptions(options, 'LockInspectorModule.forRoot()', "{ path: '/locks', guard: OperatorGuard }");

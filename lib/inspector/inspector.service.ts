@@ -1,6 +1,7 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
+import { searchAsTyped, withoutWildcard } from '../core/keys/index.js';
 import type { LockInspection } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
@@ -41,7 +42,7 @@ export const LOCK_ORDERS = Object.keys(ORDERS) as readonly LockOrder[];
 /** The query that the page sends on each refresh. */
 export interface StateRequest {
   readonly store: string;
-  /** A key prefix. While keys are hidden, it is a template prefix or a whole key. */
+  /** A key prefix, which can end with a wildcard. While keys are hidden, it is a template prefix or a whole key. */
   readonly prefix: string;
   readonly order: LockOrder;
   /** The zero-based page number. */
@@ -132,8 +133,11 @@ export class InspectorService {
 
   private async page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
     const name = JSON.stringify([store, prefix]);
+    const { description } = this.locks.runtime.backend({ store }, 'LockInspectorModule').store;
+    const search = (text: string) =>
+      this.settings.showKeys ? this.findByPrefix(store, text) : this.findByTemplate(store, text);
     const { found, more, unlisted } = await this.snapshots.get(name, () =>
-      this.settings.showKeys ? this.findByPrefix(store, prefix) : this.findByTemplate(store, prefix),
+      searchAsTyped(prefix, description, search, (result) => result.found.length === 0),
     );
     const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
@@ -151,7 +155,7 @@ export class InspectorService {
 
   private async findByPrefix(store: string, prefix: string): Promise<SearchResult> {
     try {
-      const found = await this.locks.list({ store, prefix, limit: MAX_LISTED_LOCKS });
+      const found = await this.locks.list({ store, prefix: withoutWildcard(prefix), limit: MAX_LISTED_LOCKS });
       return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
     } catch (error) {
       if (!isLockError(error, LockErrorCode.Options)) throw error;
@@ -163,14 +167,15 @@ export class InspectorService {
    * Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a
    * time.
    */
-  private async findByTemplate(store: string, search: string): Promise<SearchResult> {
+  private async findByTemplate(store: string, typed: string): Promise<SearchResult> {
     const { templates } = this.declared;
-    if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(store, search);
+    const search = withoutWildcard(typed);
+    if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(store, typed);
     const [fixed = ''] = search.split('<');
     const result = await this.findByPrefix(store, fixed);
     // A store may list in key order, which would place a hidden key between known ones.
     const found = result.found
-      .filter(({ key }) => search === '' || key === search || templates.of(key)?.startsWith(search))
+      .filter(({ key }) => search === '' || key === typed || templates.of(key)?.startsWith(search))
       .map((lock) => ({ lock, hash: hashOf(lock.key) }))
       .sort((a, b) => (a.hash < b.hash ? -1 : 1))
       .map(({ lock }) => lock);

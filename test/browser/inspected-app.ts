@@ -52,7 +52,7 @@ export class InspectedApp {
     @Module({
       imports: [
         LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }),
-        LockInspectorModule.forRoot(options),
+        LockInspectorModule.forRoot({ ...options, guard: { canActivate: () => true } }),
       ],
       providers: [Shop],
     })

@@ -36,7 +36,11 @@ beforeAll(async () => {
       instance,
       shutdownTimeout: 0,
     });
-    const imports = [ScheduleModule.forRoot(), lockModule, LockInspectorModule.forRoot({ showKeys: true })];
+    const imports = [
+      ScheduleModule.forRoot(),
+      lockModule,
+      LockInspectorModule.forRoot({ guard: { canActivate: () => true }, showKeys: true }),
+    ];
     const app = await Test.createTestingModule({ imports, providers }).setLogger(silent).compile();
     app.get(LockService).on('jobStarted', ({ key, scheduledAt }) => runners.set(`${key} ${scheduledAt}`, instance));
     apps.push(await app.init());

@@ -188,9 +188,9 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect(statuses).toEqual([403, 403, 200]);
   });
 
-  it('warns at start-up if it has no guard', async () => {
-    await start(LockInspectorModule.forRoot({ path: '/locks' }));
-    expect(log).toContainEqual(expect.stringContaining('/locks has no guard'));
+  it('leaves access to a global guard or a proxy if its own guard admits everyone', async () => {
+    await start(LockInspectorModule.forRoot({ guard: { canActivate: () => true } }));
+    expect((await fetch(`${origin}/locks`)).status).toBe(200);
   });
 
   it('lets no response be framed or cached', async () => {
@@ -320,6 +320,17 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     for (const prefix of ['order:j', 'order:j<id>', 'ordi']) expect((await state({ prefix })).locks).toEqual(miss);
   });
 
+  it.each([false, true])('understands a wildcard and a name from Redis with showKeys: %s', async (showKeys) => {
+    await start(LockInspectorModule.forRoot({ ...guarded, showKeys }));
+    await using _order = await locks.acquire(KEY);
+    await using _starred = await locks.acquire('search:a*');
+    const total = async (prefix: string) => (await state({ prefix })).locks.total;
+    for (const prefix of ['order:*', 'order:%', 'order:.*', `{lock::${KEY}}`, '{lock::order:*', 'search:a*'])
+      expect([prefix, await total(prefix)]).toEqual([prefix, 1]);
+    expect(await total('*')).toBe(await total(''));
+    expect(await total('order:j*')).toBe(showKeys ? 1 : 0);
+  });
+
   it("does not reveal the store's order of hidden keys", async () => {
     await start(LockInspectorModule.forRoot(guarded));
     const listed = ['a', 'b', 'c'].map((id) => ({ key: `order:${id}`, owner: id, label: id }));
@@ -431,24 +442,22 @@ describe('LockInspectorModule', () => {
     await module.close();
   };
 
-  it('does not start in production without a guard', async () => {
-    const before = process.env['NODE_ENV'];
-    process.env['NODE_ENV'] = 'production';
-    try {
-      await expect(start(() => LockInspectorModule.forRoot({ path: '/locks' }))).rejects.toThrow(
-        /a guard is required with NODE_ENV=production/,
-      );
-      await expect(start(() => LockInspectorModule.forRoot({ guard: [] }))).rejects.toThrow(/a guard is required/);
+  afterEach(() => void jest.restoreAllMocks());
+
+  it.each(['production', 'staging', 'development', 'test', ''])(
+    'does not start without a guard if NODE_ENV is %p',
+    async (NODE_ENV) => {
+      jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV });
       const useFactory = () => ({});
-      await expect(start(() => LockInspectorModule.forRootAsync({ useFactory }))).rejects.toThrow(
-        /a guard is required/,
-      );
+      for (const route of [{}, { guard: undefined }, { guard: [] }] as never as { guard: never }[]) {
+        const refusal = /guard is (undefined|an empty list), but must be .* pass guard: \{ canActivate/;
+        expect(() => LockInspectorModule.forRoot(route)).toThrow(refusal);
+        expect(() => LockInspectorModule.forRootAsync({ ...route, useFactory })).toThrow(refusal);
+      }
       await start(() => LockInspectorModule.forRoot({ guard: OperatorGuard }));
       await start(() => LockInspectorModule.forRootAsync({ guard: new OperatorGuard(), useFactory }));
-    } finally {
-      process.env['NODE_ENV'] = before;
-    }
-  });
+    },
+  );
 
   describe('with a provider from a module in `imports`', () => {
     @Injectable()
@@ -477,8 +486,11 @@ describe('LockInspectorModule', () => {
         'the guard of forRootAsync()',
         () => LockInspectorModule.forRootAsync({ imports, guard: ConfiguredGuard, useFactory }),
       ],
-      ['useFactory', () => LockInspectorModule.forRootAsync({ imports, inject: [Config], useFactory })],
-      ['useExisting', () => LockInspectorModule.forRootAsync({ imports, useExisting: Config })],
+      [
+        'useFactory',
+        () => LockInspectorModule.forRootAsync({ imports, guard: OperatorGuard, inject: [Config], useFactory }),
+      ],
+      ['useExisting', () => LockInspectorModule.forRootAsync({ imports, guard: OperatorGuard, useExisting: Config })],
     ])('resolves it for %s', async (_, inspector) => {
       await expect(start(inspector)).resolves.toBeUndefined();
     });
@@ -495,7 +507,8 @@ describe('LockInspectorModule', () => {
   });
 
   it('names the invalid option', async () => {
-    const refused = (options: object) => expect(start(() => LockInspectorModule.forRoot(options as never))).rejects;
+    const refused = (options: object) =>
+      expect(start(() => LockInspectorModule.forRoot({ guard: OperatorGuard, ...options }))).rejects;
     await refused({ path: '/locks/:id' }).toThrow(/path is '\/locks\/:id', but must be a path of letters/);
     await refused({ guard: 'admin' }).toThrow(
       /guard is 'admin', but must be a class or an object with canActivate\(\)/,
@@ -516,7 +529,10 @@ it.each([false, true])(
         return 'order';
       }
     }
-    const imports = [LockModule.forRoot({ store: memoryStore() }), LockInspectorModule.forRoot({})];
+    const imports = [
+      LockModule.forRoot({ store: memoryStore() }),
+      LockInspectorModule.forRoot({ guard: { canActivate: () => true } }),
+    ];
     const module = await Test.createTestingModule({ imports, controllers: [Orders] }).compile();
     const app = module.createNestApplication<NestFastifyApplication>(
       new FastifyAdapter({ routerOptions: { ignoreTrailingSlash } }),

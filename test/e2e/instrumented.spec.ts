@@ -344,7 +344,10 @@ describe.each([
 
   it('the inspector shows locks, leaders and jobs, and releases a lock', async () => {
     const app = await start(
-      { imports: [LockInspectorModule.forRoot({ showKeys: true })], providers: [Jobs, Feed] },
+      {
+        imports: [LockInspectorModule.forRoot({ guard: { canActivate: () => true }, showKeys: true })],
+        providers: [Jobs, Feed],
+      },
       { instance: 'one' },
     );
     const http = request(app.getHttpServer());

@@ -41,7 +41,7 @@ it('runs each step of the start-up once if Nest repeats its hooks', async () => 
   const imports = [
     lockModule({ store: Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } }) }),
     IdempotencyModule.forRoot({ records: memoryRecords() }),
-    LockInspectorModule.forRoot({}),
+    LockInspectorModule.forRoot({ guard: { canActivate: () => true } }),
   ];
   const module = await Test.createTestingModule({ imports, providers: [Worker] })
     .setLogger(log)

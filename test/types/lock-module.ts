@@ -72,7 +72,11 @@ export const modulesWithDeclaredOptions = [
   // @ts-expect-error the factory returns no records
   IdempotencyModule.forRootAsync({ useFactory: () => ({}) }),
   // @ts-expect-error the class creates the options of another module
-  LockInspectorModule.forRootAsync({ useClass: LockConfig }),
+  LockInspectorModule.forRootAsync({ useClass: LockConfig, guard: inspectorOptions.guard }),
+  // @ts-expect-error the guard is missing
+  LockInspectorModule.forRoot({ path: '/locks' }),
+  // @ts-expect-error the guard is missing
+  LockInspectorModule.forRootAsync({ useFactory: () => ({}) }),
 ];
 
 export async function service(locks: LockService): Promise<unknown[]> {

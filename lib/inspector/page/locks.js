@@ -85,5 +85,7 @@ function emptyText({ unlisted }, search, keys) {
     return 'This store cannot list its keys. Type a whole key to see who holds it.';
   if (unlisted) return 'Nobody holds this key.';
   if (!keys && search !== '') return 'No lock matches. Keys are hidden: type the start of a template, or a whole key.';
-  return search === '' ? 'No lock is held.' : 'No held lock has a key with this prefix.';
+  return search === ''
+    ? 'No lock is held.'
+    : 'No held lock has a key with this prefix. A wildcard works only at the end.';
 }
