@@ -5,19 +5,27 @@ import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '
 import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
-import { checkLength } from '../core/keys/index.js';
+import {
+  canonicalKey,
+  checkLength,
+  isPattern,
+  searchAsTyped,
+  withoutNamespace,
+  withoutWildcard,
+} from '../core/keys/index.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
 import { printable } from '../utils/printable.js';
+import { withoutSecrets } from '../utils/show.js';
 import { recordCommand } from './record-commands.js';
 import { recordsFromUrl, storeFromUrl } from './store-from-url.js';
-import { aligned, explainOpenError, json, print, prompt, storeLine } from './terminal.js';
+import { aligned, explainOpenError, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 
 Commands:
-  list [PREFIX]   list the held keys and their holders
+  list [PREFIX]   list the held keys and their holders. PREFIX can end with *
   jobs            list the jobs whose last tick is still claimed, with the instance that claimed it
   inspect KEY     show the holder of a key
   release KEY     force-release a key, after confirmation
@@ -83,19 +91,22 @@ const isCommand = (name: string): name is Command => Object.hasOwn(OPTIONS_BY_CO
 
 /** Returns the exit status: 0 for success, 1 if the key is free or the store failed, 2 for a usage error. */
 async function main(args: string[]): Promise<number> {
+  // parseArgs() would quote the argument, which can be '--url redis://…' with a password.
+  if (args.slice(0, args.includes('--') ? args.indexOf('--') : undefined).some((arg) => /^--[\w-]*[^\w=-]/.test(arg)))
+    throw new UsageError("An option is joined to its value. Pass them as two arguments, or with '=' between them.");
   const { values, positionals, tokens } = parseArgs({ args, options: OPTIONS, allowPositionals: true, tokens: true });
   const [command, key = '', extra] = positionals;
   if (values.help) return print(USAGE);
   if (values.version) return print(packageVersion());
   if (command === undefined) throw new UsageError('Specify a command.');
-  if (!isCommand(command)) throw new UsageError(`There is no command "${command}".`);
-  if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but "${key}" follows it.`);
+  if (!isCommand(command)) throw new UsageError(`There is no command ${quoted(command)}.`);
+  if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but ${quoted(key)} follows it.`);
   if (['inspect', 'release', 'record', 'forget'].includes(command) && key === '')
     throw new UsageError(`Specify the key: ${command} KEY.`);
   checkLength(key, 'the argument', command);
   if (extra !== undefined) {
     throw new UsageError(
-      `${command} takes one argument, but "${extra}" follows "${key}". Run it once for each, or quote a key that has spaces.`,
+      `${command} takes one argument, but ${quoted(extra)} follows ${quoted(key)}. Run it once for each, or quote a key that has spaces.`,
     );
   }
   checkOptions(
@@ -119,9 +130,11 @@ async function main(args: string[]): Promise<number> {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
     if (command === 'jobs') return await jobs(locks, values.json);
     const found = await inspect(locks, key);
-    if (found === undefined)
-      return print(values.json ? 'null' : nothingFound(locks, `"${key}" is free.${hintFor(key)}`), 1);
-    const seen = { ...found, key };
+    if (found === undefined) {
+      await refuseOtherSpelling(locks, command, key);
+      return print(values.json ? 'null' : nothingFound(locks, `${quoted(key)} is free.${hintFor(key)}`), 1);
+    }
+    const seen = { ...found, key: canonicalKey(key) };
     if (command === 'inspect') return print(values.json ? json(shown(seen)) : tableOf([seen]));
     return await release(locks, seen, values.yes);
   } finally {
@@ -172,17 +185,22 @@ async function list(
   asJson: boolean,
 ): Promise<number> {
   const { engine } = locks.runtime;
+  const backend = locks.runtime.backend(undefined, 'list');
   // One extra key shows whether the list is complete.
-  const found = await engine.list(locks.runtime.backend(undefined, 'list'), {
-    prefix,
-    exclude: CLAIM_PREFIX,
-    limit: limit + 1,
-  });
+  const search = (text: string) =>
+    engine.list(backend, { prefix: withoutWildcard(text), exclude: CLAIM_PREFIX, limit: limit + 1 });
+  const found = await searchAsTyped(prefix, backend.store.description, search, ({ length }) => length === 0);
+  if (found.length === 0 && isPattern(withoutWildcard(prefix))) {
+    throw new LockKeyError(
+      `No key starts with ${quoted(prefix)}, and list takes no pattern other than a * at the end. ` +
+        'Pass the text that the keys start with, or nothing, and filter the output.',
+    );
+  }
   const keys = [...found].sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
   if (found.length > limit)
     console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
-  if (keys.length === 0) return print(nothingFound(locks, `No key is held.${hintFor(prefix)}`));
+  if (keys.length === 0) return print(nothingFound(locks, `No key is held.${hintFor(withoutWildcard(prefix))}`));
   return print(tableOf(keys));
 }
 
@@ -221,11 +239,24 @@ function nothingFound({ runtime }: LockService, result: string): string {
   return `${result}\n${storeLine(store)}\nThis command reads only locks. For an idempotency record, use: record KEY.`;
 }
 
+/**
+ * Explains why a key was not found, if it is a pattern or has the store's prefix. Releasing the key that it may mean
+ * could evict another holder, because any text is a valid key.
+ */
+async function refuseOtherSpelling(locks: LockService, command: string, typed: string): Promise<void> {
+  refusePattern(command, typed, 'Find the keys with list, and pass one whole key.');
+  const key = withoutNamespace(typed, locks.runtime.backend(undefined, command).store.description);
+  if (key === typed || key === '' || (await inspect(locks, key)) === undefined) return;
+  throw new LockKeyError(
+    `${quoted(typed)} is free, but ${quoted(key)} is held. ${command} takes a key without the store's prefix and braces.`,
+  );
+}
+
 /** Suggests the escaped form of a key, because decorators and `lockKey` percent-encode the values in it. */
 function hintFor(key: string): string {
   const start = key.indexOf(':') + 1;
   const escaped = key.slice(0, start) + key.slice(start).replace(/[:<{]/g, encodeURIComponent);
-  return escaped === key ? '' : ` A decorator may have written it as "${escaped}".`;
+  return escaped === key || withoutSecrets(key) !== key ? '' : ` A decorator may have written it as "${escaped}".`;
 }
 
 function tableOf(keys: readonly ListedKey[]): string {
@@ -245,7 +276,8 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
         ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
         : 'If that process is still working, it continues without the lock, alongside the next holder.';
     print(printable(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`));
-    if ((await prompt('Type the key to release it: ')) !== found.key) return print('Nothing was released.', 1);
+    if (canonicalKey((await prompt('Type the key to release it: ')) ?? '') !== found.key)
+      return print('Nothing was released.', 1);
     const now = await inspect(locks, found.key);
     if (now !== undefined && ownersOf(now) !== ownersOf(found))
       return print(`"${found.key}" now has a different holder. Nothing was released.`, 1);
@@ -295,11 +327,19 @@ function optionsIn(text: string): object {
   throw new UsageError(`--options must be a JSON object such as '{"prefix":"shop"}'.`);
 }
 
+/** A message can quote any argument, which may be a misplaced address. None quotes the JSON of `--options`. */
+function withoutArgumentSecrets(message: string, args: readonly string[]): string {
+  return args
+    .filter((arg) => !arg.startsWith('{"'))
+    .flatMap((arg) => [arg, canonicalKey(arg), withoutWildcard(arg)].map((text) => text.replace(/^--[\w-]+=/, '')))
+    .reduce((text, arg) => text.replaceAll(arg, () => withoutSecrets(arg)), message);
+}
+
 main(process.argv.slice(2)).then(
   (status) => (process.exitCode = status),
   (error: unknown) => {
     const { code } = error as NodeJS.ErrnoException;
-    const message = withoutClientAdvice(detailOf(error));
+    const message = withoutArgumentSecrets(withoutClientAdvice(detailOf(error)), process.argv.slice(2));
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
     console.error(usage ? `${message}\n\n${USAGE}` : message);
     process.exitCode = usage || error instanceof LockOptionsError || error instanceof LockKeyError ? 2 : 1;

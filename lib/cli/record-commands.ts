@@ -9,7 +9,7 @@ import { RecordCodec } from '../idempotency/record-codec.js';
 import { recordKeyOf } from '../idempotency/record-key.js';
 import { RecordLookup, type IdempotencyRecord } from '../idempotency/record-lookup.js';
 import { printable } from '../utils/printable.js';
-import { aligned, explainOpenError, json, print, prompt, storeLine } from './terminal.js';
+import { aligned, explainOpenError, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
 
 interface Options extends Selection {
   readonly json: boolean;
@@ -30,7 +30,10 @@ export async function recordCommand(
   try {
     await start();
     const found = await lookup.find(key, options);
-    if (found === undefined) return print(options.json ? 'null' : nothingFound(backend.store, key), 1);
+    if (found === undefined) {
+      refusePattern(command, key, 'Records cannot be searched. Pass one whole key.');
+      return print(options.json ? 'null' : nothingFound(backend.store, key), 1);
+    }
     const { record } = found;
     if (command === 'record') return print(options.json ? json(record) : describe(record));
     if (!options.yes && record.state === 'completed') {
@@ -52,7 +55,7 @@ export async function recordCommand(
 
 function nothingFound(store: RecordStore, key: string): string {
   return (
-    `No record of "${key}" was found.\n${storeLine(store)}\n` +
+    `No record of ${quoted(key)} was found.\n${storeLine(store)}\n` +
     "If the method has a name, or a template such as 'order-<id>', pass it: --operation 'order-*'.\n" +
     "For the value of a header, pass its route and scope: --operation 'POST /orders' --scope user-1."
   );

@@ -1,16 +1,22 @@
 import { existsSync } from 'node:fs';
 import type { LockStore, RecordStore } from '../core/contract/index.js';
 import { LockOptionsError } from '../core/errors/index.js';
+import { quoted } from './terminal.js';
 
 type Factories<Store> = Readonly<Record<string, (url: string, options: object) => Promise<Store>>>;
 
+/** The tool grants no lock and runs no call, so a server that can lose them is no risk to it. It creates nothing. */
+const ANY_SERVER = { allowDataLoss: true };
+const EXISTING_TABLE = { ...ANY_SERVER, createTable: false };
+
 /** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
 const STORES: Factories<LockStore> = {
-  redis: async (url, options) => (await import('../stores/redis/store/index.js')).redisStore({ url, ...options }),
+  redis: async (url, options) =>
+    (await import('../stores/redis/store/index.js')).redisStore({ url, ...ANY_SERVER, ...options }),
   postgres: async (connection, options) =>
-    (await import('../stores/sql/postgres/index.js')).postgresStore({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/postgres/index.js')).postgresStore({ connection, ...EXISTING_TABLE, ...options }),
   mysql: async (connection, options) =>
-    (await import('../stores/sql/mysql/index.js')).mysqlStore({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/mysql/index.js')).mysqlStore({ connection, ...EXISTING_TABLE, ...options }),
   sqlite: async (url, options) => {
     const filename = existingFile(url);
     return (await import('../stores/sql/sqlite/index.js')).sqliteStore({ filename, createTable: false, ...options });
@@ -19,7 +25,7 @@ const STORES: Factories<LockStore> = {
     (await import('../stores/mongodb/mongodb-store.js')).existingMongodbStore({ url, ...options }),
   etcd: async (url, options) => {
     const hosts = url.replace(/^etcd:/, 'http:').replace(/^etcds:/, 'https:');
-    return (await import('../stores/coordination/etcd/index.js')).etcdStore({ hosts, ...options });
+    return (await import('../stores/coordination/etcd/index.js')).etcdStore({ hosts, ...ANY_SERVER, ...options });
   },
   zookeeper: async (url, options) => {
     const connectionString = url.replace(/^zookeeper:\/\//, '');
@@ -28,11 +34,12 @@ const STORES: Factories<LockStore> = {
 };
 
 const RECORD_STORES: Factories<RecordStore> = {
-  redis: async (url, options) => (await import('../stores/redis/store/index.js')).redisRecords({ url, ...options }),
+  redis: async (url, options) =>
+    (await import('../stores/redis/store/index.js')).redisRecords({ url, ...ANY_SERVER, ...options }),
   postgres: async (connection, options) =>
-    (await import('../stores/sql/postgres/index.js')).postgresRecords({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/postgres/index.js')).postgresRecords({ connection, ...EXISTING_TABLE, ...options }),
   mysql: async (connection, options) =>
-    (await import('../stores/sql/mysql/index.js')).mysqlRecords({ connection, createTable: false, ...options }),
+    (await import('../stores/sql/mysql/index.js')).mysqlRecords({ connection, ...EXISTING_TABLE, ...options }),
   sqlite: async (url, options) => {
     const filename = existingFile(url);
     return (await import('../stores/sql/sqlite/index.js')).sqliteRecords({ filename, createTable: false, ...options });
@@ -45,7 +52,7 @@ function existingFile(url: string): string {
   // As in a file URL, a slash precedes a drive letter: sqlite:///C:/data/locks.sqlite.
   const filename = url.replace(/^sqlite:(\/\/)?(\/(?=[a-z]:[/\\]))?/i, '');
   // SQLite would create a missing file, which would hide a typo.
-  if (!existsSync(filename)) throw new LockOptionsError(`There is no file "${filename}".`);
+  if (!existsSync(filename)) throw new LockOptionsError(`There is no file ${quoted(filename)}.`);
   return filename;
 }
 

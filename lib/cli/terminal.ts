@@ -3,8 +3,10 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline/promises';
 import type { LockStore, RecordStore } from '../core/contract/index.js';
 import { describeStore } from '../core/engine/backend/named-store.js';
-import { LockOptionsError } from '../core/errors/index.js';
+import { LockKeyError, LockOptionsError } from '../core/errors/index.js';
+import { isPattern } from '../core/keys/index.js';
 import { printable } from '../utils/printable.js';
+import { withoutSecrets } from '../utils/show.js';
 
 export function print(text: string, status = 0): number {
   console.log(text.split('\n').map(printable).join('\n'));
@@ -53,4 +55,17 @@ function isMissingClient({ cause }: LockOptionsError): boolean {
 /** Names the namespace, because a wrong prefix or database gives the same result as an empty store. */
 export function storeLine(store: LockStore | RecordStore): string {
   return `The store is: ${describeStore(store)}. Compare that with the application's start-up log.`;
+}
+
+/** Quotes an argument, which may be an address that lacks its `--url`. */
+export const quoted = (argument: string): string => `"${withoutSecrets(argument)}"`;
+
+/**
+ * Explains why a command has found nothing for a pattern. No command expands one, because it could hit too much.
+ *
+ * @throws LockKeyError
+ */
+export function refusePattern(command: string, key: string, advice: string): void {
+  if (isPattern(key))
+    throw new LockKeyError(`Nothing has the key ${quoted(key)}, and ${command} takes no pattern. ${advice}`);
 }

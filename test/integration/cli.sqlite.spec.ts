@@ -134,6 +134,44 @@ describe('the command line', () => {
     });
   });
 
+  describe('with a pattern', () => {
+    const ID = '8e03978e-40d5-43e8-bc93-6894a57f9324';
+    const KEYS = ['glob:*', 'glob:1', `glob:${ID}`];
+    const listed = async (prefix: string) =>
+      (JSON.parse((await run(['list', prefix, '--json', '--url', url])).out) as { key: string }[]).map(
+        ({ key }) => key,
+      );
+
+    beforeAll(() => Promise.all(KEYS.map((key) => take(key, 'shop-1'))));
+
+    it.each(['glob:*', 'glob:%', 'glob:.*', '{lock::glob:*'])('lists %s like its prefix', async (prefix) => {
+      expect(await listed(prefix)).toEqual(KEYS);
+    });
+
+    it('lists every key for *, and finds an ID in upper case by its start', async () => {
+      expect(await listed('*')).toEqual(await listed(''));
+      expect(await listed('glob:8E03978E-4*')).toEqual([`glob:${ID}`]);
+    });
+
+    it.each([
+      [['list', '*:1'], 'list takes no pattern other than a * at the end'],
+      [['list', '^glob:'], 'list takes no pattern'],
+      [['inspect', 'glob:%'], 'inspect takes no pattern'],
+      [['release', 'glob*', '--yes'], 'release takes no pattern'],
+      [['release', '{lock::glob:1}', '--yes'], 'but "glob:1" is held. release takes a key without'],
+    ])('refuses %j, and releases nothing', async (args, message) => {
+      expect(await run([...args, '--url', url])).toMatchObject({ status: 2, err: expect.stringContaining(message) });
+      for (const key of KEYS) expect(await store.inspect(key)).toBeDefined();
+    });
+
+    it('releases a key that contains *, and one whose ID is typed in upper case', async () => {
+      expect((await run(['release', 'glob:*', '--yes', '--url', url])).status).toBe(0);
+      const typed = `glob:${ID.toUpperCase()}`;
+      expect((await run(['release', typed, '--url', url], `${typed}\n`)).out).toContain(`"glob:${ID}" was released.`);
+      expect(await listed('glob:')).toEqual(['glob:1']);
+    });
+  });
+
   it('names a table that does not exist, and advises against creating it', async () => {
     const { status, err } = await run(['inspect', 'nobody', '--url', url, '--options', '{"table":"other"}']);
     expect([status, err]).toEqual([2, expect.stringMatching(/"other".*change nothing on the server/)]);
@@ -243,6 +281,13 @@ Result:     { id: 7n, tags: Set(1) { 'a' } }
     expect(await records.inspect!('changing')).toBeDefined();
   });
 
+  it.each(['record', 'forget'])('refuse a pattern: %s', async (command) => {
+    expect(await run([command, 'refund:*', '--url', url])).toMatchObject({
+      status: 2,
+      err: expect.stringContaining(`${command} takes no pattern`),
+    });
+  });
+
   it('keep the record of a running call', async () => {
     await records.acquire('running', 'owner', '', 600_000);
     expect(await run(['forget', 'running', '--url', url])).toMatchObject({
@@ -283,4 +328,25 @@ Result:     { id: 7n, tags: Set(1) { 'a' } }
       err: '--url must begin with one of: redis:, postgres:, mysql:, sqlite:, mongodb:\n',
     });
   });
+});
+
+it('prints no password, wherever an address is passed', async () => {
+  const address = 'redis://app:hunter2@host?password=hunter2';
+  const placed = ['list', 'jobs', 'inspect', 'record'].map((command) => [command, address, '--url', url]);
+  const misplaced = [
+    [address],
+    ['schema', address],
+    ['schema', 'postgres', '--table', address],
+    ['schema', 'postgres', '--feature', address],
+    ['list', 'a', address],
+    ['list', `--url ${address}`],
+    ['list', '--url', address],
+    ['list', '--url', `sqlite:${address}`],
+    ['list', '--url', url, `--limit=${address}`],
+    ['list', '--url', url, '--options', address],
+    ['list', '--url', url, '--options', JSON.stringify({ table: address })],
+    ['record', 'a', '--url', url, '--operation', address, '--scope', address],
+  ];
+  const results = await Promise.all([...placed, ...misplaced].map((args) => run(args)));
+  expect(results.filter(({ out, err }) => (out + err).includes('hunter2'))).toEqual([]);
 });
