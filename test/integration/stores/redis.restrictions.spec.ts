@@ -146,6 +146,13 @@ describe('ElastiCache Serverless', () => {
     expect([await stock.read('GET'), await stock.write('SET', 1)]).toEqual([null, 'OK']);
   });
 
+  it.each([redisStore, redisRecords])('gives %p the default ttl of a cluster', async (create) => {
+    const store = create({ url: serverless.url, commandTimeout: '10s' });
+    await store.open();
+    await store.close();
+    expect(store.defaultTtl).toBe(70_000);
+  });
+
   it('does not start with waitReplicas', async () => {
     const store = redisStore({ url: serverless.url, waitReplicas: { count: 1 }, ...PATIENT });
     await expect(opened(store)).rejects.toMatchObject({

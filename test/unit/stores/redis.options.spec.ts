@@ -7,7 +7,7 @@ import { createCluster as createCluster5 } from 'redis5';
 import type { Imported } from '../../../lib/core/load-package.js';
 import { ownClient } from '../../../lib/stores/redis/client/driver-factory.js';
 import { readClientSettings } from '../../../lib/stores/redis/client/redis-address.js';
-import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
+import { redisRecords, redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { readRedisOptions } from '../../../lib/stores/redis/store/redis-options.js';
 
 const url = 'redis://localhost:6379';
@@ -152,6 +152,19 @@ describe('multi-node clients', () => {
     expect(guarantees(createCluster({ rootNodes: [{ url }] }))).toMatchObject({ fencing: 'per-key' });
     const sentinel = createSentinel({ name: 'main', sentinelRootNodes: [{ host: 'localhost', port: 1 }] });
     expect(guarantees(sentinel)).toMatchObject({ fencing: 'global' });
+  });
+
+  it.each([redisStore, redisRecords])('give %p a default ttl that outlasts a failover', (create) => {
+    const sentinels = [{ host: 'localhost', port: 1 }];
+    const clients = [
+      cluster(),
+      createCluster({ rootNodes: [{ url }] }),
+      new Redis({ sentinels, name: 'main', lazyConnect: true }),
+      createSentinel({ name: 'main', sentinelRootNodes: sentinels }),
+    ];
+    for (const client of clients) expect(create({ client }).defaultTtl).toBe(70_000);
+    for (const options of [{ url }, { client: new Redis({ lazyConnect: true }) }, { client: createClient() }])
+      expect(create(options).defaultTtl).toBeUndefined();
   });
 
   it('cannot combine a keyPrefix with waitReplicas in a cluster', () => {

@@ -94,6 +94,11 @@ export function isNodeRedisCluster(client: unknown): client is NodeRedisGroup {
   return isGroupWith(client, 'getNodeClientForKey');
 }
 
+export function isSentinelClient(client: unknown): boolean {
+  if (isIoredis(client)) return Boolean((client.options as { readonly sentinels?: unknown }).sentinels);
+  return isGroupWith(client, 'getMasterNode');
+}
+
 function isGroupWith(client: unknown, method: string): boolean {
   return has(client, 'evalSha', method, 'duplicate', 'destroy') && typeof client.isReady === 'boolean';
 }

@@ -13,7 +13,7 @@ import { show } from '../../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import type { ClientSource } from '../client/driver-factory.js';
 import { readClientSettings, redisUrl } from '../client/redis-address.js';
-import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
+import { ACCEPTED_CLIENTS, clientProblem, isSentinelClient, type RedisClient } from '../client/redis-client.js';
 import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './redlock-internals.js';
 
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
@@ -152,6 +152,5 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
 
 /** Rejects Sentinel clients: a promoted replica may lack a vote of the old primary, and grant it a second time. */
 function sentinelProblem(client: unknown): string | undefined {
-  const { sentinels } = ((client as RedisClient).options ?? {}) as { readonly sentinels?: unknown };
-  return sentinels ? 'a Sentinel client, whose primary can change' : undefined;
+  return isSentinelClient(client) ? 'a Sentinel client, whose primary can change' : undefined;
 }

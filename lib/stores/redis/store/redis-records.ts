@@ -20,7 +20,7 @@ import type { Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
 import type { Write } from './redis-replicas.js';
-import { RedisServer } from './redis-server.js';
+import { defaultTtlOf, RedisServer } from './redis-server.js';
 
 /**
  * The limit on acquisitions in flight, and that on completions. Both can carry a large record, and a renewal that
@@ -173,7 +173,7 @@ class RedisRecords implements RecordStore {
   readonly #completions = new Throttle(MAX_IN_FLIGHT);
   readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
 
-  constructor(settings: RedisSettings) {
+  constructor(private readonly settings: RedisSettings) {
     this.#channel = `${settings.prefix}:record`;
     const profile = {
       keeps: 'records' as const,
@@ -197,6 +197,10 @@ class RedisRecords implements RecordStore {
 
   get description(): string | undefined {
     return this.#lifecycle.current?.server.description;
+  }
+
+  get defaultTtl(): number | undefined {
+    return defaultTtlOf(this.settings, this.#lifecycle.current?.server);
   }
 
   open(onRetry?: RetryListener): Promise<void> {

@@ -5,6 +5,7 @@ import { closedError } from '../../common/store-errors.js';
 import { checkRisks, crashRisk } from '../../common/data-loss.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
+import { isIoredisCluster, isNodeRedisCluster, isSentinelClient } from '../client/redis-client.js';
 import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
 import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { infoField } from '../client/redis-script.js';
@@ -26,6 +27,9 @@ const LOST_REPLICA = {
 
 /** This many keys miss a primary that has 1 % of the slots with a probability of 1 in 30,000. */
 const SAMPLED_KEYS = 1_024;
+
+/** With their default settings, Sentinel takes over 30 s for a failover, and Cluster about 25 s. */
+const FAILOVER_TTL_MS = 70_000;
 
 /** What one primary is set up to lose. */
 interface Findings {
@@ -164,6 +168,22 @@ export class RedisServer {
     this.connection.close(closedError('redis'));
     await closeDriver(this.driver, this.settings.commandTimeout);
   }
+}
+
+/**
+ * With a plain client, a cluster is detected only when the store opens.
+ * @param server `undefined` until then
+ */
+export function isClustered({ source }: RedisSettings, server: RedisServer | undefined): boolean {
+  if (server) return server.driver.clustered;
+  return 'client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client));
+}
+
+/** Returns the lease that outlasts a failover, if the store knows how its server fails over. */
+export function defaultTtlOf(settings: RedisSettings, server: RedisServer | undefined): number | undefined {
+  const { source } = settings;
+  const failsOver = isClustered(settings, server) || ('client' in source && isSentinelClient(source.client));
+  return failsOver ? FAILOVER_TTL_MS : undefined;
 }
 
 function replicasOf(

@@ -19,7 +19,6 @@ import type { Opening } from '../../common/lifecycle.js';
 import { asUnsent } from '../../common/store-errors.js';
 import { untilNextPoll } from '../../common/wait-loop.js';
 import { ClientStore, type ClientResources } from '../client/client-store.js';
-import { isIoredisCluster, isNodeRedisCluster } from '../client/redis-client.js';
 import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf, type Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
@@ -27,7 +26,7 @@ import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
 import { isGranted, lockBatch } from './redis-scripts.js';
-import { RedisServer } from './redis-server.js';
+import { defaultTtlOf, isClustered, RedisServer } from './redis-server.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
 import { NO_CHANNEL, queueArgument } from './script-includes.js';
 
@@ -61,13 +60,12 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     super('redis', (opening, warn) => RedisResources.open(settings, opening, warn));
   }
 
-  /** With a plain client, a cluster is detected only when the store opens. */
   get guarantees(): StoreGuarantees {
-    const { source } = this.settings;
-    const clustered =
-      this.lifecycle.current?.clustered ??
-      ('client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client)));
-    return clustered ? CLUSTER_GUARANTEES : GUARANTEES;
+    return isClustered(this.settings, this.lifecycle.current?.server) ? CLUSTER_GUARANTEES : GUARANTEES;
+  }
+
+  get defaultTtl(): number | undefined {
+    return defaultTtlOf(this.settings, this.lifecycle.current?.server);
   }
 
   /** It does not use `waitLoop()` and `trackingUnsent()`, whose promises every free key would pay for. */
@@ -153,7 +151,7 @@ class RedisResources implements ClientResources {
   readonly #notified: string;
 
   private constructor(
-    private readonly server: RedisServer,
+    readonly server: RedisServer,
     settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
@@ -174,10 +172,6 @@ class RedisResources implements ClientResources {
 
   get description(): string {
     return this.server.description;
-  }
-
-  get clustered(): boolean {
-    return this.server.driver.clustered;
   }
 
   /** Connects, probes the server and subscribes. Closes the connections if that fails. */
