@@ -37,8 +37,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly retain?: Duration;
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
-   * blocks the key.
-   * @default '20s'
+   * blocks the key. Default: 20 s, or more on a store whose failover needs it: 70 s on Redis Sentinel and Cluster, and
+   * 60 s on a MongoDB replica set.
    */
   readonly lockTtl?: Duration;
   /**
@@ -50,9 +50,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly maxHold?: Duration;
   /**
    * How long to wait for a call in flight, or for a store that is busy or unavailable, before failing with
-   * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. The default exceeds `lockTtl`, so
-   * that a repeated call outlasts the lease of a crashed process.
-   * @default '30s'
+   * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. Default: 10 s more than the
+   * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process.
    */
   readonly wait?: Duration;
   /**
@@ -183,10 +182,9 @@ export const DEFAULT_STORE = 'default';
 /** The options that the module sets for all calls, and that a call can override. */
 const SHARED_RULES = {
   retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
-  // Shorter than the default `wait`, so that a waiting call can take over from a crashed process.
-  lockTtl: rules.withDefault(20_000, rules.duration({ min: 100 })),
+  lockTtl: rules.optional(rules.duration({ min: 100 })),
   maxHold: rules.withDefault(Infinity, rules.duration({ min: 1, infinite: true })),
-  wait: rules.withDefault(30_000, rules.duration({ min: 0, infinite: true })),
+  wait: rules.optional(rules.duration({ min: 0, infinite: true })),
   // Limited, unlike that of locks: a client chooses how often it repeats a request, and each waiter keeps its payload.
   maxWaiters: rules.withDefault(100, rules.limit),
   ignoreTransaction: rules.withDefault(false, rules.bool),
@@ -270,6 +268,19 @@ const MODULE_RULES = {
 
 export type IdempotencySettings = Values<typeof MODULE_RULES>;
 export type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
+
+/** The settings of a call, with the defaults that depend on its store. */
+export type ResolvedCallSettings = CallSettings & { readonly lockTtl: number; readonly wait: number };
+
+const DEFAULT_LOCK_TTL_MS = 20_000;
+/** The time that a waiting call has to take over from a crashed process. */
+const TAKEOVER_MARGIN_MS = 10_000;
+
+export function withStoreDefaults(settings: CallSettings, store: RecordStore): ResolvedCallSettings {
+  const { defaultTtl = DEFAULT_LOCK_TTL_MS } = store;
+  const { lockTtl = defaultTtl, wait = defaultTtl + TAKEOVER_MARGIN_MS } = settings;
+  return { ...settings, lockTtl, wait };
+}
 
 export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
   return readOptions(

@@ -37,7 +37,8 @@ import { CallRecord, type RecordContext } from './call-record.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
-  type CallSettings,
+  withStoreDefaults,
+  type ResolvedCallSettings,
   type IdempotencyOptions,
   type IdempotencySettings,
 } from './idempotency-options.js';
@@ -93,7 +94,7 @@ interface RecordRequest {
   readonly id: string;
   readonly call: IdempotentCall;
   readonly backend: NamedStore<RecordStore>;
-  readonly settings: CallSettings;
+  readonly settings: ResolvedCallSettings;
   readonly reportDuplicate: (reason: DuplicateReason) => void;
 }
 
@@ -230,8 +231,9 @@ export class IdempotencyRuntime {
    */
   async acquire(call: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const { clock } = this.settings;
-    const settings = readCallOptions(this.settings, call.options, call.callSite);
-    const backend = this.backendOf(settings.store ?? DEFAULT_STORE, call.callSite);
+    const given = readCallOptions(this.settings, call.options, call.callSite);
+    const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
+    const settings = withStoreDefaults(given, backend.store);
     const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
     const id = JSON.stringify([backend.name, this.recordKeyOf(call.operation, key)]);
     this.running.refuseNested(id, call);

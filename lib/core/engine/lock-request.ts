@@ -4,10 +4,7 @@ import type { ResolvedLockOptions } from '../options/index.js';
 import type { Backend } from './backend/backend.js';
 
 /** The options that apply to each key of a call. Durations are in ms. */
-interface KeyOptions extends Pick<
-  ResolvedLockOptions,
-  'ttl' | 'renew' | 'wait' | 'maxHold' | 'minHold' | 'maxWaiters'
-> {
+interface KeyOptions extends Pick<ResolvedLockOptions, 'renew' | 'wait' | 'maxHold' | 'minHold' | 'maxWaiters'> {
   /** Default: exclusive. */
   readonly mode?: LockMode | undefined;
 }
@@ -15,6 +12,7 @@ interface KeyOptions extends Pick<
 /** A request for one key. */
 export interface LockRequest extends KeyOptions {
   readonly key: string;
+  readonly ttl: number;
   /** Whether the caller may receive a lease by hand-off, and pass it on. */
   readonly handOff: boolean;
   /** Cancels the wait. */
@@ -40,7 +38,8 @@ export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'hand
   readonly backend: Backend;
   /** Canonical, so that the spellings of an ID share one lock. */
   readonly keys: readonly string[];
-  readonly options: KeyOptions & Pick<ResolvedLockOptions, 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'>;
+  readonly options: KeyOptions &
+    Pick<ResolvedLockOptions, 'ttl' | 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'>;
   /** One template for all keys, or one for each. */
   readonly template?: string | readonly string[] | undefined;
 }

@@ -23,7 +23,10 @@ export interface AcquireOptions {
    * number. Default 1.
    */
   readonly permits?: number;
-  /** The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s. */
+  /**
+   * The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s, or more on a
+   * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on a MongoDB replica set.
+   */
   readonly ttl?: Duration;
   /**
    * Whether the lease is renewed automatically while the lock is held. If `false`, the lock expires after `ttl`, on
@@ -128,7 +131,8 @@ export interface ResolvedLockOptions {
   /** The combination of the `mode` and `permits` options. */
   readonly mode: LockMode;
   readonly permits: number | undefined;
-  readonly ttl: number;
+  /** `undefined` for the default of the store. */
+  readonly ttl: number | undefined;
   readonly renew: boolean;
   readonly wait: number;
   readonly maxHold: number;
@@ -148,7 +152,7 @@ export interface ResolvedLockOptions {
 export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   mode: EXCLUSIVE,
   permits: undefined,
-  ttl: 30_000,
+  ttl: undefined,
   renew: true,
   wait: 5_000,
   maxHold: Infinity,

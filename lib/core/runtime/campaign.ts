@@ -42,6 +42,11 @@ export class Campaign {
     this.#template = given?.template ?? key;
   }
 
+  /** The lease time of a term, in ms. */
+  get ttl(): number {
+    return this.call.backend.ttlOf(this.call.options);
+  }
+
   /** Waits until this process leads, and runs `body` for one term. However the term ends, the lock's signal aborts. */
   async run<T>(body: TermBody<T>): Promise<T> {
     const engine = this.#engine;

@@ -52,7 +52,7 @@ export class Candidate {
         if (!isExpected) this.onError('this instance could not be elected', error);
       }
       if (shutdownAnnounced.aborted) return;
-      if (!wasDeposed) await pause.sleep(this.campaign.call.options.ttl * PAUSE_TTL_FRACTION);
+      if (!wasDeposed) await pause.sleep(this.campaign.ttl * PAUSE_TTL_FRACTION);
     }
   }
 

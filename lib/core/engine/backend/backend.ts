@@ -6,6 +6,8 @@ import type { ResolvedLockOptions } from '../../options/index.js';
 import type { LockEventHub } from '../reporting/lock-events.js';
 import { NamedStore } from './named-store.js';
 
+const DEFAULT_TTL_MS = 30_000;
+
 /** A lock store of the engine. Reports its opening and its warnings as events. */
 export class Backend extends NamedStore<LockStore> {
   readonly #warn = throttledLog((warning) => this.events.emit('storeWarning', { store: this.name, warning }));
@@ -20,6 +22,11 @@ export class Backend extends NamedStore<LockStore> {
       throw new LockOptionsError(`The store "${name}" (${store.name}) has no exclusive mode.`);
     }
     super(name, store, (warning) => events.emit('storeWarning', { store: name, warning }));
+  }
+
+  /** Returns the lease time of a lock, in ms. */
+  ttlOf({ ttl }: Pick<ResolvedLockOptions, 'ttl'>): number {
+    return ttl ?? this.store.defaultTtl ?? DEFAULT_TTL_MS;
   }
 
   /** Formats a store failure for an error message. */
