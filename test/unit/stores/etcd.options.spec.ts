@@ -31,6 +31,11 @@ describe('etcdStore()', () => {
     [{ hosts: 7 }, 'hosts has 7'],
     [{ hosts: 'localhost' }, 'not like http://localhost:2379'],
     [{ hosts: 'http://app:hunter2@localhost:2379' }, 'not like http://localhost:2379'],
+    [{ hosts: 'app:hunter2@localhost:2379' }, 'Pass a user and a password as auth'],
+    [{ hosts: 'https://etcd?password=hunter2' }, 'A host takes no parameters'],
+    [{ hosts: 'unix:/run/etcd.sock?password=hunter2' }, 'A host takes no parameters'],
+    [{ hosts: 'https://etcd:2379/staging' }, 'A host takes no path'],
+    [{ hosts: 'https://a,b:2379' }, 'Pass several hosts as an array'],
     [{ hosts: ['https://a:2379', 'b:2379'] }, 'mixes https:'],
     [{ hosts: ['http://a:2379', 'https://b:2379'] }, 'mixes https:'],
     [{ hosts, options: { credentials: { rootCertificate: Buffer.from('x') } } }, 'Set credentials beside options'],
@@ -52,6 +57,10 @@ describe('etcdStore()', () => {
     expect(problem(options)).toContain(message);
     expect(problem(options)).toContain('etcdStore');
     expect(problem(options)).not.toContain('hunter2');
+  });
+
+  it('passes the scheme in lower case, in which alone etcd3 turns TLS on', () => {
+    expect(etcdStore({ hosts: 'HTTPS://Etcd:2379' }).description).toContain('https://Etcd:2379');
   });
 
   it.each([

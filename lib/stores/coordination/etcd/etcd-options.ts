@@ -136,10 +136,18 @@ function clientProblem(client: unknown): string | undefined {
 }
 
 const HOST_FORMATS = [
-  /^(https?:\/\/|dns:(\/\/\/)?)?(\[[0-9a-f:.]+\]|[^\s/:@]+):\d+\/?$/i,
+  /^(https?:\/\/|dns:(\/\/\/)?)?(\[[0-9a-f:.]+\]|[^\s/:@?#=,]+):\d+\/?$/i,
   // gRPC's default port is 443, even without TLS.
-  /^https:\/\/[^\s/:@]+\/?$/i,
-  /^unix:[^@]+$/,
+  /^https:\/\/[^\s/:@?#=,]+\/?$/i,
+  /^unix:[^@?]+$/,
+];
+
+/** What etcd3 would take for a part of the host name, and the option that it belongs in. */
+const MISPLACED: readonly (readonly [RegExp, string])[] = [
+  [/@/, 'Pass a user and a password as auth'],
+  [/[?#]/, 'A host takes no parameters. For TLS, use https: and credentials, and for a login, auth'],
+  [/,/, 'Pass several hosts as an array'],
+  [/[^/:]\/[^/]/, 'A host takes no path. To keep applications apart, set prefix'],
 ];
 
 /** Validates `hosts`. Errors never include a host, because it may contain a password. */
@@ -150,12 +158,14 @@ function readHosts(value: unknown, name: string, callSite: string): readonly str
   const checked = all.map((host) => {
     if (typeof host !== 'string' || !HOST_FORMATS.some((format) => format.test(host))) {
       const what = typeof host === 'string' ? 'one that' : `${show(host)}, which`;
-      throw optionError(callSite, `${name} has ${what} is not like http://localhost:2379`);
+      const [, fix] = MISPLACED.find(([pattern]) => typeof host === 'string' && pattern.test(host)) ?? [];
+      throw optionError(callSite, `${name} has ${what} is not like http://localhost:2379${fix ? `. ${fix}` : ''}`);
     }
     if (Number(/:(\d+)\/?$/.exec(host)?.[1]) > MAX_PORT) {
       throw optionError(callSite, `${name} has a port above ${MAX_PORT}`);
     }
-    return host.replace(/\/$/, '');
+    // etcd3 recognizes the scheme only in lower case.
+    return host.replace(/\/$/, '').replace(/^https?:\/\//i, (scheme) => scheme.toLowerCase());
   });
   if (checked.some(isTls) && !checked.every(isTls)) {
     throw optionError(callSite, `${name} mixes https: with other schemes. Use https: for all hosts or for none`);
