@@ -89,6 +89,15 @@ describe('the options of zookeeperStore', () => {
     }
   });
 
+  it.each(['app:12/hunter2@zk', 'app/hunter2@zk', 'zk?password=hunter2', 'zk:2181/app?ssl=true&password=hunter2'])(
+    'never show the connection string %s',
+    (text) => {
+      expect(refusal({ connectionString: text }).message).toMatch(/Pass credentials as auth/);
+      expect(refusal({ connectionString: text }).message).not.toContain('hunter2');
+      expect(zookeeperStore({ client: createClient(text) }).description).not.toContain('hunter2');
+    },
+  );
+
   it('accept valid values', () => {
     expect(zookeeperStore({ client: createClient('localhost:2181'), acl: ACL.CREATOR_ALL_ACL }).name).toBe('zookeeper');
     for (const text of [

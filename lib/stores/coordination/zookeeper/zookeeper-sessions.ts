@@ -14,7 +14,7 @@ import {
   type Using,
 } from './zookeeper-client.js';
 import { codeOf, toLockError, ZK } from './zookeeper-errors.js';
-import type { ZookeeperSettings } from './zookeeper-options.js';
+import { mayHaveSecret, type ZookeeperSettings } from './zookeeper-options.js';
 
 /**
  * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
@@ -55,7 +55,8 @@ export class ZookeeperSessions {
 
   constructor(private readonly settings: ZookeeperSettings) {
     const { connectionString, client } = settings;
-    this.address = connectionString ?? (client && addressOf(client)) ?? 'the given client';
+    const address = connectionString ?? (client && addressOf(client));
+    this.address = address === undefined || mayHaveSecret(address) ? 'the given client' : address;
   }
 
   get current(): ZookeeperSession | undefined {
