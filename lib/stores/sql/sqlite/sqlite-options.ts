@@ -11,6 +11,7 @@ import {
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
 import { isSqliteDatabase } from '../../../sql/libraries/sqlite.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
@@ -78,13 +79,19 @@ const SHAPE = {
   onlyWithAddress: { driver: 'A database has its own' },
 } as const;
 
-// URI filenames are rejected: they can select private databases or disable locking, and the drivers treat them
-// differently.
 const plainPath = rules.check<string>(
-  `a file's path, without a "file:" scheme and without blanks around it`,
-  (value) => typeof value === 'string' && !/^file:|\0/i.test(value) && value.trim() === value,
+  "a file's path, without blanks around it",
+  (value) => typeof value === 'string' && !value.includes('\0') && value.trim() === value,
 );
+// A URI can select a private database or disable locking. One driver follows it, and another takes it for a name.
+const URL_LIKE = /^(file|sqlite3?|jdbc):|^[\w+.-]{2,}:\/\/|\?[\w-]+=/i;
 const path: Rule<string> = (value, name, callSite) => {
+  if (typeof value === 'string' && URL_LIKE.test(value)) {
+    throw optionError(
+      callSite,
+      `${name} has a scheme such as "file:", or parameters after a '?'. Pass only the path of the file. ${BEFORE_CHANGING_STORE}`,
+    );
+  }
   if (value !== '' && value !== ':memory:') return resolve(plainPath(value, name, callSite));
   throw optionError(
     callSite,
