@@ -2,6 +2,7 @@
 // therefore get only the result of this file, and never the user's URL.
 import { isObject, optionError, requireHost, requirePort, serverUrl, type Rule } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
+import { fixOfSetting, PASS_CLIENT, problemOfSpelling } from './other-spellings.js';
 
 type Options = Readonly<Record<string, unknown>>;
 
@@ -51,8 +52,6 @@ const PARAMETERS = new Map([
   ['family', FAMILY],
 ]);
 
-const PASS_CLIENT = 'Pass a client that has it';
-
 /** The options of one library that would change the address and that the other ignores, each with the fix. */
 const REFUSED_OPTIONS = {
   url: 'Pass it beside options',
@@ -69,18 +68,36 @@ const REFUSED_OPTIONS = {
 const REFUSED_TLS_OPTIONS = ['path', 'socket', 'profile'];
 
 /** Validates the URL of a single Redis server. */
-export const redisUrl: Rule<string> = serverUrl({
+export const redisUrl: Rule<string> = (value, name, callSite) => {
+  const text = typeof value === 'string' || value instanceof URL ? String(value).trim() : undefined;
+  const problem = text && (problemOfSpelling(text) ?? problemOfSocket(text));
+  if (problem) throw optionError(callSite, `${name} ${problem}`);
+  return wellFormedUrl(text ?? value, name, callSite);
+};
+
+function problemOfSocket(text: string): string | undefined {
+  if (!/^(unix:|\/[^/])/i.test(text) || SOCKET_URL.test(text)) return undefined;
+  return 'must look like unix://user:password@/path?db=0 for a Unix socket, with no other query parameter';
+}
+
+const wellFormedUrl: Rule<string> = serverUrl({
   protocols: ['redis:', 'rediss:'],
   hostless: SOCKET_URL,
   example: 'redis://user:password@host:6379/0, or rediss:// for TLS',
-  problem({ hostname, port, pathname, searchParams, hash }) {
+  problem({ hostname, port, pathname, search, searchParams, hash }) {
     if (hostname === '') return 'has no host';
     // Azure's connection string has its password there.
     if (/[,=]/.test(hostname)) return "has ',' or '=' in its host";
+    if (hostname.includes('%')) return "has a '%' in its host. Escape only the user name and the password";
     if (port === '0') return 'has the port 0';
     if (!/^(\/\d*)?$/.test(pathname)) return 'must name the database by its number, such as /0, or omit it';
     if (hash !== '') return "has a '#'. In a password, write it as %23";
     const parameters = [...searchParams];
+    for (const [name] of parameters) {
+      // With an '@', the query may be part of a password.
+      const fix = PARAMETERS.has(name) || search.includes('@') ? undefined : fixOfSetting(name);
+      if (fix !== undefined) return `has the query parameter ${name}, which the store does not read. ${fix}`;
+    }
     if (!parameters.every(([name, value]) => PARAMETERS.get(name)?.test(value))) {
       return (
         'may have only the query parameters db (a number) and family (0, 4 or 6). ' +
@@ -110,6 +127,10 @@ export function readClientSettings(
   for (const [name, fix] of Object.entries(REFUSED_OPTIONS)) {
     if (!isSet(others[name])) continue;
     throw optionError(callSite, `options.${name} does not mean the same to ioredis and node-redis. ${fix}`);
+  }
+  for (const [name, value] of Object.entries(others)) {
+    const fix = isSet(value) && value !== false ? fixOfSetting(name) : undefined;
+    if (fix !== undefined) throw optionError(callSite, `the client would ignore options.${name}. ${fix}`);
   }
   if (url === undefined) {
     requireHost(host, 'options.host', callSite);

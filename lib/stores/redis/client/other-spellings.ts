@@ -1,0 +1,41 @@
+// How other tools spell the parts of an address. The client libraries ignore what they do not know, and would connect
+// in plain text, as the default user, or to other data.
+
+export const PASS_CLIENT = 'Pass a client that has it';
+const PASS_GROUP = 'For Sentinel or Cluster, pass a client';
+
+/** Patterns for a name in lower case and without separators, each with the fix. */
+const SETTINGS: readonly (readonly [RegExp, string])[] = [
+  [/^(sentinel(s|rootnodes|hosts?|urls?|username|password|tls|master\w*)?|master(name|set)?|servicename)$/, PASS_GROUP],
+  [/^(cluster(s|mode)?|(root|startup)?nodes)$/, PASS_GROUP],
+  [
+    /^(use|enable|require)?(ssl|tls)|^((in)?secure|ca|cacert|cert|key|pfx|servername|rejectunauthorized|skipverify)$/,
+    'Write rediss:// or options.tls for TLS, with any certificates inside options.tls',
+  ],
+  [
+    /^(user(name)?|(auth|require)?pass(word)?|pwd|auth|(auth)?token|accesskey|credentials)$/,
+    'Write redis://user:password@host, or options.username and options.password',
+  ],
+  [/^(db|database)(index|name|number)?$/, 'Write options.db, or a path such as /2 in the URL'],
+  [/^(keyprefix|prefix|namespace)$/, 'For key names, use the prefix option of the store, or a client with keyPrefix'],
+  [
+    /^(host(name)?s?|port|addr(ess)?|servers?|endpoint|ur[il]|connection(string)?|redisoptions|(unix)?socket(path)?)$/,
+    'Write the server as url, or as options.host and options.port',
+  ],
+];
+
+/** Returns how to write a setting that asks for security or names a place, or `undefined` if it does neither. */
+export function fixOfSetting(name: string): string | undefined {
+  const plain = name.toLowerCase().replace(/[_.-]/g, '');
+  return SETTINGS.find(([pattern]) => pattern.test(plain))?.[1];
+}
+
+/** Describes a URL that is quoted, or has the scheme of another tool. */
+export function problemOfSpelling(url: string): string | undefined {
+  if (/^["'`]/.test(url)) return 'has a quotation mark at its start. Remove the quotation marks from the value';
+  const [, scheme] = /^((?:redis|valkey)s?(?:[+-](?:tls|ssl|sentinel|cluster|unix|socket))*):\/\//i.exec(url) ?? [];
+  if (scheme === undefined || /^rediss?$/i.test(scheme)) return undefined;
+  if (/sentinel|cluster/i.test(scheme)) return `begins with '${scheme}://'. ${PASS_GROUP}`;
+  if (/unix|socket/i.test(scheme)) return `begins with '${scheme}://'. Write 'unix://'`;
+  return `begins with '${scheme}://'. Write '${/^valkey$/i.test(scheme) ? 'redis' : 'rediss'}://'`;
+}
