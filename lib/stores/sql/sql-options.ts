@@ -15,6 +15,8 @@ import { copyOf } from '../../sql/libraries/common/settings.js';
 import { DEFAULT_TABLES, lockTables } from '../../sql/table-names.js';
 import { show } from '../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../common/data-loss.js';
+import { plainWord, type Refuse } from '../common/url-parameters.js';
+import { isTlsKey } from './url/url-tls.js';
 
 /** The options that the PostgreSQL and MySQL stores have in common. */
 export interface SqlServerOptions extends DataLossOptions {
@@ -63,7 +65,7 @@ export const SQL_SERVER_RULES = {
   ...DATA_LOSS_RULES,
 };
 
-type DriverConfig = Readonly<Record<string, unknown>>;
+export type DriverConfig = Readonly<Record<string, unknown>>;
 
 /** The options with which pg, mysql2 and TypeORM take a URL. Each ignores those of the others. */
 const URL_OPTIONS = ['connectionString', 'uri', 'url'] as const;
@@ -73,18 +75,19 @@ type UrlOption = (typeof URL_OPTIONS)[number];
  * Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password.
  *
  * @param urlOption the driver's option for a URL
- * @param normalize converts a URL to the form that the driver accepts
+ * @param translate returns the driver's options for a URL and the option `ssl` beside it
  */
 export function connection(
   url: ServerUrl,
   urlOption: UrlOption,
-  normalize = (text: string) => text,
+  translate: (url: string, ssl: unknown, refuse: Refuse) => DriverConfig,
 ): Rule<DriverConfig> {
   const readUrl = serverUrl(url);
   const object = rules.secret<DriverConfig>('a URL or an object', isObject);
   return (value, name, callSite) => {
-    if (typeof value === 'string' || value instanceof URL)
-      return { [urlOption]: normalize(readUrl(value, name, callSite)) };
+    const optionsFor = (given: unknown, path: string, ssl?: unknown): DriverConfig =>
+      translate(readUrl(given, path, callSite), ssl, (problem) => optionError(callSite, `${path} ${problem}`));
+    if (typeof value === 'string' || value instanceof URL) return optionsFor(value, name);
     const config = object(value, name, callSite);
     const ignored = URL_OPTIONS.find((option) => option !== urlOption && config[option]);
     if (ignored !== undefined) {
@@ -93,13 +96,18 @@ export function connection(
         `the driver would ignore ${name}.${ignored}. Pass the URL as ${name}, or as ${name}.${urlOption}`,
       );
     }
+    const forTls = Object.keys(config).find(
+      (option) => option !== 'ssl' && isTlsKey(plainWord(option)) && config[option],
+    );
+    if (forTls !== undefined)
+      throw optionError(callSite, `the driver would ignore ${name}.${forTls}. Set ${name}.ssl instead`);
     if (!config[urlOption]) {
       requireAddress(config, name, callSite);
       return copyOf(config);
     }
-    const text = normalize(readUrl(config[urlOption], `${name}.${urlOption}`, callSite));
-    refuseContradiction(config, parseAddress(text), urlOption, name, callSite);
-    return { ...copyOf(config), [urlOption]: text };
+    const options = optionsFor(config[urlOption], `${name}.${urlOption}`, config['ssl']);
+    refuseContradiction(config, parseAddress(String(options[urlOption])), urlOption, name, callSite);
+    return { ...copyOf(config), ...options };
   };
 }
 
@@ -154,6 +162,27 @@ export function addressOf(config: unknown, defaults: Address): string {
   const server = socketPath ?? `${host || defaults.host || 'localhost'}:${port || defaults.port}`;
   const name = database || defaults.database;
   return name ? `${server}/${name}` : String(server);
+}
+
+/**
+ * Refuses settings in which a malformed URL has left a password in the name of the server or the database, as
+ * `user:password@host/database` does. The driver accepts that, and its errors and ours would show the password.
+ */
+export function refuseMisreadUrl(config: unknown, callSite: string): void {
+  const given = Object(config) as Address;
+  const fromUrl = parseAddress(String(given.uri ?? given.connectionString));
+  const { host, database, socketPath } = { ...given, ...fromUrl };
+  // The name of a folder, or of a database outside a URL, may have an '@'.
+  const hasCredentials =
+    /^[^/].*@/s.test(String(host)) ||
+    /[:/].*@|@.*[:/]/s.test(String(database)) ||
+    String(fromUrl.database).includes('@');
+  if (!hasCredentials && !/(password|pwd)\s*=/i.test([host, database, socketPath].join())) return;
+  throw optionError(
+    callSite,
+    'the host or the database contains credentials, or a whole address. A URL must begin with its protocol, and have ' +
+      "%40 for '@', %2F for '/', %3F for '?' and %23 for '#' in its password",
+  );
 }
 
 function parseAddress(text: string): Address {

@@ -20,7 +20,10 @@ const cleanUps = useCleanUps();
 beforeAll(async () => {
   const admin = await mysql.createConnection({ uri: server.url, multipleStatements: true });
   await admin
-    .query("CREATE USER app IDENTIFIED BY 'secret' REQUIRE X509; GRANT ALL ON test.* TO app")
+    .query(
+      "CREATE USER app IDENTIFIED BY 'secret' REQUIRE X509; GRANT ALL ON test.* TO app;" +
+        "CREATE USER hosted IDENTIFIED BY 'secret' REQUIRE SSL; GRANT ALL ON test.* TO hosted",
+    )
     .finally(() => admin.end());
 });
 
@@ -40,6 +43,12 @@ tlsCases(certificate, {
         connection: `${urlOf(host)}?ssl=${encodeURIComponent(JSON.stringify(verifying(ssl)))}`,
         ...PATIENT,
       }),
+    'a URL of the MySQL client': (host, { ca }) => {
+      const files = `ssl-cert=${certificate.cert}&ssl-key=${certificate.key}${ca ? `&ssl-ca=${certificate.cert}` : ''}`;
+      return mysqlStore({ connection: `${urlOf(host)}?ssl-mode=VERIFY_IDENTITY&${files}`, ...PATIENT });
+    },
+    "the options of mysql2, beside Prisma's sslaccept": (host, ssl) =>
+      mysqlStore({ connection: { uri: `${urlOf(host)}?sslaccept=strict`, ssl }, ...PATIENT }),
     'the options of mysql2': (host, ssl) =>
       mysqlStore({ connection: { uri: urlOf(host), ssl: verifying(ssl) }, ...PATIENT }),
     'a pool': (host, ssl) => mysqlStore({ pool: mysql.createPool(optionsOf(host, ssl)), ...PATIENT }),
@@ -55,9 +64,19 @@ tlsCases(certificate, {
   },
   withDefaults: {
     'ssl: {}': (host) => mysqlStore({ connection: { uri: urlOf(host), ssl: {} }, ...PATIENT }),
+    '?ssl=true': (host) => mysqlStore({ connection: `${urlOf(host)}?ssl=true`, ...PATIENT }),
+    '?sslMode=VERIFY_CA': (host) => mysqlStore({ connection: `${urlOf(host)}?sslMode=VERIFY_CA`, ...PATIENT }),
     'ssl: true on mariadb': (host) => onMariadb(host, true),
   },
 });
+
+it.each(['ssl-mode=REQUIRED', 'useSSL=true', 'sslaccept=accept_invalid_certs', 'tls=skip-verify'])(
+  '?%s encrypts, and accepts a private CA',
+  async (query) => {
+    const store = mysqlStore({ connection: `${urlOf('localhost').replace('app', 'hosted')}?${query}`, ...PATIENT });
+    await expect(storeOpener(cleanUps)(store)).resolves.toBe(store);
+  },
+);
 
 describe('a library on mariadb, whose server has a certificate of a public authority,', () => {
   const { ca, ...client } = trusting(certificate);

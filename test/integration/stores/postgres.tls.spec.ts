@@ -47,6 +47,8 @@ tlsCases(certificate, {
     },
     'the options of pg': (host, ssl) =>
       postgresStore({ connection: { connectionString: urlOf(host), ssl }, ...PATIENT }),
+    'the options of pg, beside sslmode=require': (host, ssl) =>
+      postgresStore({ connection: { connectionString: `${urlOf(host)}?sslmode=require`, ssl }, ...PATIENT }),
     'a pool': (host, ssl) => postgresStore({ pool: new pg.Pool(optionsOf(host, ssl)), ...PATIENT }),
     Knex: (host, ssl) => postgresStore({ pool: knex({ client: 'pg', connection: optionsOf(host, ssl) }), ...PATIENT }),
     Sequelize: (host, ssl) =>
@@ -61,6 +63,19 @@ tlsCases(certificate, {
     'ssl: true': (host) => postgresStore({ connection: optionsOf(host, true), ...PATIENT }),
     'ssl: true in a pool': (host) => postgresStore({ pool: new pg.Pool(optionsOf(host, true)), ...PATIENT }),
     'ssl: true for records': (host) => postgresRecords({ connection: optionsOf(host, true), ...PATIENT }),
+    ...Object.fromEntries(
+      [
+        'sslMode=REQUIRE',
+        'ssl=require',
+        'tls=true',
+        'sslaccept=strict',
+        'channel_binding=require',
+        'sslrootcert=system',
+      ].map((query) => [
+        `?${query}`,
+        (host: string) => postgresStore({ connection: `${urlOf(host)}?${query}`, ...PATIENT }),
+      ]),
+    ),
     '?ssl=true': (host) => postgresStore({ connection: `${urlOf(host)}?ssl=true`, ...PATIENT }),
     '?sslmode=verify-full': (host) => postgresStore({ connection: `${urlOf(host)}?sslmode=verify-full`, ...PATIENT }),
   },

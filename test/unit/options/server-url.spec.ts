@@ -85,8 +85,9 @@ describe.each(stores)('the error for an invalid URL of %s', (_, protocol, make) 
   it('reports an empty string', () => expect(failureOf(() => make('')).message).toMatch(/ is empty\./));
 
   // Redis URLs have no parameter whose value may contain an '@'.
+  const [user, password] = protocol === 'mysql' ? ['socketPath', 'password2'] : ['user', 'password'];
   const withQuery =
-    protocol === 'redis' ? [] : ['://host?user=b@c', '://app:secret@host/0?user=me@server&password=d=e@f'];
+    protocol === 'redis' ? [] : [`://host?${user}=b@c`, `://app:secret@host/0?${user}=me@server&${password}=d=e@f`];
   it.each(['://user:p%40ss@host:1234/0', '://user:p@ss@host:1234/0', '://host', ...withQuery])(
     '%s is accepted',
     (url) => {

@@ -60,8 +60,7 @@ describe('mysqlStore()', () => {
   });
 
   it.each([
-    ['ssl=true', /SSL profile must be an object.*\?ssl=\{"rejectUnauthorized":true\}/],
-    ['ssl=hunter2', /Unknown SSL profile '…'.*\?ssl=\{/],
+    ['ssl=hunter2', /Unknown SSL profile '…'.*\?ssl-mode=VERIFY_IDENTITY/],
     ['charset=hunter2', /Unknown charset '…'\.$/],
   ])('names the mistake if mysql2 refuses ?%s', async (parameter, message) => {
     const store = mysqlStore({ connection: `mysql://app:hunter2@db/shop?${parameter}` });

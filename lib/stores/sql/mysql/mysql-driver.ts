@@ -76,7 +76,7 @@ export function callbackPool(pool: MysqlPool): CallbackPool {
   return (poolProblem(below) === undefined ? below : pool) as CallbackPool;
 }
 
-const SSL_ADVICE = 'For TLS, set ssl to an object. In a URL, write it as JSON: ?ssl={"rejectUnauthorized":true}.';
+const SSL_ADVICE = 'For TLS, set ssl to an object. In a URL, write ?ssl-mode=VERIFY_IDENTITY.';
 
 /** Creates a mysql2 pool, which connects on first use. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CallbackPool> {

@@ -90,6 +90,8 @@ function hintOf(error: unknown): string {
   if (number === 1792)
     return '. The session is read-only (transaction_read_only), as on a replica: connect to the primary';
   if (isReadOnly(error) && !isRefusedByGuard(error)) return '. This server is read-only: connect to the primary';
+  if ((Object(error) as { code?: unknown }).code === 'HANDSHAKE_NO_SSL_SUPPORT')
+    return '. Enable TLS on the server. The store never falls back to plain text, not even with ssl-mode=PREFERRED';
   if (number === 1524) return '. Check the user name first: MySQL 8.4 also says this for an unknown user';
   if (number === 1213) return '. The server detected a deadlock: the lock was not acquired';
   return '';

@@ -5,11 +5,13 @@ import {
   addressOf,
   connection,
   poolSizeOf,
+  refuseMisreadUrl,
   requireStreamFactory,
   SQL_SERVER_RULES,
   type SqlServerOptions,
 } from '../sql-options.js';
 import { callbackPool, poolProblem, type MysqlPool, type MysqlSource } from './mysql-driver.js';
+import { hasSocket, mysqlUrlOptions } from './mysql-url.js';
 import { optionsOf } from './mysql2-internals.js';
 
 /** The options of `mysqlStore()`. Set exactly one of `pool` and `connection`. */
@@ -54,11 +56,10 @@ const RULES = {
         example: 'mysql://user:password@host:3306/database',
         databaseAdvice: 'Do the same in a database name',
         // mysql2 would connect to localhost.
-        problem: ({ hostname, searchParams }) =>
-          hostname || searchParams.has('socketPath') ? undefined : 'has no host',
+        problem: (url) => (url.hostname || hasSocket(url) ? undefined : 'has no host'),
       },
       'uri',
-      (url) => url.replace(/^mariadb:/i, 'mysql:'),
+      mysqlUrlOptions,
     ),
   ),
   ...SQL_SERVER_RULES,
@@ -88,6 +89,7 @@ export function readMysqlOptions(given: MysqlStoreOptions, callSite: string = SH
   const own = { ...pool?.settings, connectionLimit: poolSize, connectTimeout, ...config, waitForConnections: true };
   const clientOptions = template ? optionsOf(template) : own;
   requireStreamFactory(clientOptions, callSite);
+  refuseMisreadUrl(clientOptions, callSite);
   return {
     ...settings,
     source: { config: own, template, onConnect: pool?.onConnect },

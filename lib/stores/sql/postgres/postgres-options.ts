@@ -5,11 +5,13 @@ import {
   addressOf,
   connection,
   poolSizeOf,
+  refuseMisreadUrl,
   requireStreamFactory,
   SQL_SERVER_RULES,
   type SqlServerOptions,
 } from '../sql-options.js';
 import { clientOptionsOf, poolProblem, type PostgresPool, type PostgresSource } from './postgres-driver.js';
+import { postgresUrlOptions, schemaInUrl } from './postgres-url.js';
 
 /** The options of `postgresStore()`. Set exactly one of `pool` and `connection`. Requires PostgreSQL 12 or later. */
 export interface PostgresStoreOptions extends SqlServerOptions {
@@ -33,7 +35,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * The schema of the tables. By default, the `schema` option of the TypeORM, MikroORM or Sequelize in `pool`. Without
    * that, the first schema in the `search_path` that contains them, or else the first that exists. The `search_path` is
-   * the session default, or the one that a connect hook sets; it is read once, at start-up.
+   * the session default, or the one that a connect hook sets; it is read once, at start-up. Required if the URL
+   * names another schema, as in Prisma's `?schema=`.
    */
   readonly schema?: string | undefined;
   /**
@@ -80,6 +83,7 @@ const RULES = {
           "If the database name has '@', '?' or '#', pass { host, user, password, database } instead of a URL",
       },
       'connectionString',
+      postgresUrlOptions,
     ),
   ),
   ...SQL_SERVER_RULES,
@@ -92,6 +96,8 @@ export interface PostgresSettings extends Omit<
   'pool' | 'connection' | 'table' | 'maxConnections'
 > {
   readonly source: PostgresSource;
+  /** The schema that the URL or the options name for another client, and that pg ignores. */
+  readonly namedSchema: unknown;
   /** Host, port and database, for messages. */
   readonly address: string;
   readonly tables: LockTables;
@@ -124,10 +130,12 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
   const source = { config: own, template: pool?.pool, onConnect: pool?.onConnect };
   const clientOptions = clientOptionsOf(source);
   requireStreamFactory(clientOptions, callSite);
+  refuseMisreadUrl(clientOptions, callSite);
   return {
     ...settings,
     schema: settings.schema ?? schemaName(pool?.schema, 'the schema of pool', callSite),
     source,
+    namedSchema: schemaInUrl(clientOptions['connectionString']) ?? clientOptions['schema'],
     address: addressOf(clientOptions, {
       host: process.env['PGHOST'],
       port: process.env['PGPORT'] || 5432,

@@ -4,6 +4,8 @@ import { readBoolean, readNumber, readText } from '../../../sql/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
 import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
 import type { TableUser } from '../../../sql/tables/table-errors.js';
+import { section } from '../../../utils/pages.js';
+import { show } from '../../../utils/show.js';
 import type { LossySetting } from '../../common/data-loss.js';
 import type { RunSql } from '../statement.js';
 import type { Location, SqlServer } from '../sql-server.js';
@@ -36,7 +38,7 @@ export function postgresServer(settings: PostgresSettings): SqlServer {
  * session counts only if the application has a connect hook: behind transaction pooling it may have been left by
  * another client.
  *
- * @throws LockOptionsError when the server is too old or there is no such schema; LockStoreError when it is read-only
+ * @throws LockOptionsError when the server is too old or the schema is missing or unclear; LockStoreError when it is read-only
  */
 async function locate(run: RunSql, settings: PostgresSettings, user: TableUser): Promise<Location> {
   const { address } = settings;
@@ -45,6 +47,7 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   const { schema: searchPathSchema, role, read_only: readOnly } = rows[0] ?? {};
   if (readOnly === 'on') throw new LockStoreError(`PostgreSQL at ${address} cannot be used: ${READ_ONLY}`);
   const schema = settings.schema ?? usableSchema(searchPathSchema, address, user.callSite);
+  refuseIgnoredSchema(settings, schema, user.callSite);
   return {
     schema,
     role: readText(role, 'role'),
@@ -112,6 +115,21 @@ function usableSchema(schema: unknown, address: string, callSite: string): strin
   throw new LockOptionsError(
     `${callSite}: the search_path selects the schema ${schema}, whose name is not a ` +
       `plain identifier. Set another schema for the tables: ${callSite}({ schema }).`,
+  );
+}
+
+/**
+ * Refuses a URL that names another schema than the store would use. Following it would be wrong too: instances that
+ * already run have their locks and records in `found`.
+ */
+function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: string, callSite: string): void {
+  if (schema !== undefined || namedSchema === undefined || namedSchema === found) return;
+  const named = show(namedSchema);
+  throw new LockOptionsError(
+    `${callSite}: the connection names the schema ${named}, but pg ignores that, and selects '${found}'. ` +
+      `Say which is meant. ${callSite}({ schema: '${found}' }) keeps the locks and records that exist, and shares them ` +
+      `with every application that uses that schema. With schema: ${named}, the store has new, empty tables, and does not ` +
+      `exclude instances that use the old ones. If any have run, first see ${section('Moving tables to a schema', 'guides/production.md')}.`,
   );
 }
 
