@@ -4,6 +4,7 @@ import { findPackage, loadPackage, optionalPackage } from '../../core/load-packa
 import { optionError } from '../../core/options/index.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import type { Opening } from '../common/lifecycle.js';
+import { joinUrl, plainWord, type UrlParameter } from '../common/url-parameters.js';
 import { serverCodeOf, startUpError, unsupportedError } from './mongodb-errors.js';
 import type { MongodbSettings } from './mongodb-options.js';
 
@@ -61,8 +62,8 @@ const OVERRIDES = {
 };
 
 const URL_ADVICE =
-  "its message is not shown, because it can quote a password. Check the names and the values of the URL's parameters. " +
-  "In a password or a value, write %40 for '@', %3A for ':' and %26 for '&'";
+  "Its message is not shown, because it can quote a password. In a password or a value, write %40 for '@', %3A for ':' and %26 for '&'";
+const PARAMETER_ADVICE = `Check its name and its value. For TLS, write tls=true. ${URL_ADVICE}`;
 
 /** An open client, and the store's collection. */
 export interface Connection<T extends Document> {
@@ -155,9 +156,10 @@ async function loadDriver(callSite: string): Promise<Driver> {
 }
 
 async function createClient(settings: MongodbSettings): Promise<MongoClient> {
-  const { callSite, url, options, commandTimeout, connectTimeout } = settings;
+  const { callSite, url, parameters, options, commandTimeout, connectTimeout } = settings;
   const mongodb = await loadDriver(callSite);
-  const isSet = (name: string): boolean => options[name] !== undefined || new RegExp(`[?&]${name}=`, 'i').test(url);
+  const isSet = (name: string): boolean =>
+    options[name] !== undefined || parameters.some(({ key }) => key === plainWord(name));
   const clientOptions = {
     ...options,
     ...Object.fromEntries(Object.entries(DEFAULTS).filter(([name]) => !isSet(name))),
@@ -174,12 +176,28 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
       return detailOf(error);
     }
   };
+  const [base = ''] = url.split('?');
+  const urlWith = (some: readonly UrlParameter[]): string =>
+    joinUrl(
+      base,
+      some.map(({ text }) => text),
+    );
   // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
-  const client = clientOrRefusal(url.replace(/(?<=[?&])timeoutMS=[^&]*&?/gi, ''));
+  const kept = parameters.filter(({ key }) => key !== 'timeoutms');
+  const client = clientOrRefusal(urlWith(kept));
   if (typeof client !== 'string') return client;
   // The driver can quote any part of the URL, so its message is shown only if another URL gives the same one.
-  const reason = client === clientOrRefusal('mongodb://localhost') ? client : URL_ADVICE;
-  throw optionError(callSite, `the driver refuses url or options: ${reason}`);
+  if (client === clientOrRefusal('mongodb://localhost'))
+    throw optionError(callSite, `the driver refuses url or options: ${client}`);
+  // A client that has not connected holds nothing.
+  const accepted = (count: number): boolean => typeof clientOrRefusal(urlWith(kept.slice(0, count))) !== 'string';
+  const culprit = kept.findLast((_, index) => accepted(index));
+  throw optionError(
+    callSite,
+    culprit
+      ? `the driver refuses ${culprit.label} of url. ${PARAMETER_ADVICE}`
+      : `the driver refuses url or options. ${URL_ADVICE}`,
+  );
 }
 
 async function requireCollection(database: Db, { callSite, address, collection }: MongodbSettings): Promise<void> {

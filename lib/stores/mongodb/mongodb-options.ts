@@ -10,6 +10,8 @@ import {
   type Duration,
   type RulesFor,
 } from '../../core/options/index.js';
+import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
+import { splitUrl, type UrlParameter } from '../common/url-parameters.js';
 
 /**
  * The options of {@link mongodbStore} and {@link mongodbRecords}.
@@ -49,6 +51,8 @@ export interface MongodbSettings {
   /** The function that has received the options, for error messages. */
   readonly callSite: string;
   readonly url: string;
+  /** The parameters of `url`. */
+  readonly parameters: readonly UrlParameter[];
   /** The hosts and the database, without credentials. */
   readonly address: string;
   /** The address and the collection. */
@@ -61,6 +65,13 @@ export interface MongodbSettings {
   readonly commandTimeout: number;
   readonly connectTimeout: number;
 }
+
+interface MongodbUrl extends Record<'text' | 'hosts' | 'database', string> {
+  readonly parameters: readonly UrlParameter[];
+}
+
+/** The options for certificates. None of them turns TLS on. */
+const TLS_FILES = /^(tls(CA|CRL|CertificateKey)File|ssl(CA|CRL|Cert|Key)|ca|cert|key|pfx|secureContext)$/i;
 
 const EXAMPLE_URL = "'mongodb://user:password@host:27017/database'";
 
@@ -108,6 +119,7 @@ export function readMongodbOptions(
   const settings = readOptions({ callSite, example: `{ url: ${EXAMPLE_URL} }` }, RULES, given);
   const { url, options, collection = defaultCollection } = settings;
   if (options['dbName'] !== undefined) throw optionError(callSite, 'options.dbName has no effect. Pass it as database');
+  refuseIgnored(url, options, callSite);
   // The driver would use the database `test`.
   if (settings.database === undefined && url.database === '') {
     throw optionError(callSite, 'url names no database. Set the option database');
@@ -118,6 +130,7 @@ export function readMongodbOptions(
     ...settings,
     callSite,
     url: url.text,
+    parameters: url.parameters,
     address,
     description: `${address}, collection "${collection}"`,
     database,
@@ -126,8 +139,27 @@ export function readMongodbOptions(
   };
 }
 
+/** Refuses what the driver knows, but would ignore. It refuses an unknown parameter by itself. */
+function refuseIgnored({ text, parameters }: MongodbUrl, options: MongodbSettings['options'], callSite: string): void {
+  if (parameters.some(({ key }) => key === 'dbname')) {
+    throw optionError(
+      callSite,
+      'the parameter dbName of url has no effect. Remove it, and name the database in the path or in the option database. ' +
+        `Another database has other locks and records. ${BEFORE_CHANGING_STORE}`,
+    );
+  }
+  const names = [
+    ...parameters.map(({ name }) => name),
+    ...Object.keys(options).filter((name) => options[name] != null),
+  ];
+  if (/^mongodb\+srv:/i.test(text) || names.some((name) => /^(tls|ssl)$/i.test(name))) return;
+  const forTls = names.find((name) => TLS_FILES.test(name));
+  if (forTls === undefined) return;
+  throw optionError(callSite, `${forTls} is set, but the driver would connect in plain text. Add tls=true to url`);
+}
+
 /** Validates a connection string. Unlike a URL, it can list several hosts, so it is checked with each of them. */
-function readUrl(value: unknown, name: string, callSite: string): Record<'text' | 'hosts' | 'database', string> {
+function readUrl(value: unknown, name: string, callSite: string): MongodbUrl {
   if (value === undefined) throw optionError(callSite, describeUndefinedAddress(name));
   const text = typeof value === 'string' ? value : checkUrl(value, name, callSite);
   const [, start = text, hosts = '', rest = ''] = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s.exec(text) ?? [];
@@ -135,5 +167,6 @@ function readUrl(value: unknown, name: string, callSite: string): Record<'text' 
   if (/@.*@/.test(start))
     throw optionError(callSite, `${name} has a second '@'. In a user name and a password, write %40`);
   for (const host of hosts.split(',')) checkUrl(start + host + rest, name, callSite);
-  return { text, hosts, database: unescape(/^\/([^?]*)/.exec(rest)?.[1] ?? '') };
+  const { parameters } = splitUrl(text, (problem) => optionError(callSite, `${name} ${problem}`));
+  return { text, hosts, parameters, database: unescape(/^\/([^?]*)/.exec(rest)?.[1] ?? '') };
 }

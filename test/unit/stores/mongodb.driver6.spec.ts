@@ -14,6 +14,6 @@ it.each([
   'maxPoolSize=hunter2',
 ])('the refusal of ?%s quotes no part of the URL', async (parameters) => {
   const error = await failureOf(mongodbStore({ url: `mongodb://db/shop?${parameters}` }).open());
-  expect(error.message).toMatch(/the driver refuses url.*%40/);
+  expect(error.message).toMatch(/the driver refuses .* of url.*%40/);
   expect(inspect(error, { depth: 20 })).not.toMatch(/hunter2|db\/shop/);
 });
