@@ -85,6 +85,28 @@ describe.each([
   });
 });
 
+it('flushes the completion of a record, which has to outlast a power failure, and no lease', async () => {
+  const connections: Database.Database[] = [];
+  class Driver extends Database {
+    constructor(file: string) {
+      super(file);
+      connections.push(this);
+    }
+  }
+  feature = records(sqliteRecords({ filename: backend.filename, table, driver: Driver }));
+  await feature.start();
+  const connection = connections[0]!;
+  connection.exec('CREATE TEMP TABLE seen (level)');
+  for (const event of ['INSERT', 'UPDATE']) {
+    connection.exec(`CREATE TEMP TRIGGER on_${event} AFTER ${event} ON ${table}
+      BEGIN INSERT INTO seen SELECT synchronous FROM pragma_synchronous; END`);
+  }
+  await feature.use();
+  await feature.use();
+  const [NORMAL, FULL] = [1, 2];
+  expect(connection.prepare('SELECT level FROM seen').pluck().all()).toEqual([NORMAL, FULL, NORMAL, FULL]);
+});
+
 it('keeps idempotency records across a reboot', async () => {
   const before = sqliteRecords({ filename: backend.filename });
   await before.open();

@@ -161,7 +161,7 @@ export class SqliteConnection<Table> {
     }
     // Skips the fsync at each commit. A process crash loses nothing. A power failure may lose the last commits, but it
     // also ends all holders and waiters, and fencing tokens follow the clock. Outside WAL mode, this could corrupt the
-    // file.
+    // file. A completed record has to outlast a power failure, and is flushed.
     if (mode === 'wal') database.exec('PRAGMA synchronous = NORMAL');
   }
 

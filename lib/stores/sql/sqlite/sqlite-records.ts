@@ -47,7 +47,7 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
     open: () => connection.open(),
     acquire: (key, owner, fingerprint, ttl) => connection.run((table) => table.acquire(key, owner, fingerprint, ttl)),
     complete: (key, owner, response, ttl) =>
-      change('complete', { key, owner, response: JSON.stringify(response), ttl }),
+      connection.run((table) => table.complete({ key, owner, response: JSON.stringify(response), ttl })),
     release: (key, owner) => change('release', { key, owner }),
     extend: (key, owner, ttl) => change('extend', { key, owner, ttl }),
     inspect: (key) => connection.run((table) => table.inspect(key)),
@@ -63,7 +63,7 @@ class RecordTable {
   readonly #statements: Record<StatementName, SqliteStatement>;
 
   constructor(
-    database: SqliteDatabase,
+    private readonly database: SqliteDatabase,
     tables: LockTables,
     private readonly transaction: Transaction,
   ) {
@@ -84,6 +84,17 @@ class RecordTable {
         return acquired(isTakeover);
       })
     );
+  }
+
+  /** Waits for the disk, or a power failure would let the call run again. A lease ends with its process in any case. */
+  complete(values: object): boolean {
+    const { synchronous } = this.database.prepare('PRAGMA synchronous').get({}) as { synchronous: number };
+    this.database.exec('PRAGMA synchronous = FULL');
+    try {
+      return this.change('complete', values);
+    } finally {
+      this.database.exec(`PRAGMA synchronous = ${synchronous}`);
+    }
   }
 
   /** Runs a statement, and returns whether it has changed a row. */
