@@ -66,6 +66,12 @@ export interface MongodbSettings {
   readonly connectTimeout: number;
 }
 
+/**
+ * The default lease. A frozen primary stops writes for up to 30 s, and a lease may be a third old by then. A standalone
+ * server has it too: only a connection shows the topology, and a lease should not differ from that in production.
+ */
+export const DEFAULT_TTL_MS = 60_000;
+
 interface MongodbUrl extends Record<'text' | 'hosts' | 'database', string> {
   readonly parameters: readonly UrlParameter[];
 }

@@ -19,7 +19,7 @@ import {
   NO_LEASE,
   type Acquisition,
 } from './lease-collection.js';
-import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
+import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
 
 const DEFAULT_COLLECTION = 'idempotency_record';
 
@@ -67,6 +67,7 @@ const IS_COMPLETED = {
 
 class MongodbRecords implements RecordStore {
   readonly name = 'mongodb';
+  readonly defaultTtl = DEFAULT_TTL_MS;
   readonly description: string;
   readonly #leases: LeaseCollection<RecordDocument>;
   #nextBatch: RenewalBatch | undefined;

@@ -29,7 +29,7 @@ import {
   NOW,
   type Acquisition,
 } from './lease-collection.js';
-import { readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
+import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSettings } from './mongodb-options.js';
 
 const DEFAULT_COLLECTION = 'distributed_lock';
 
@@ -95,6 +95,7 @@ const NEXT_FENCE = { $max: [{ $add: ['$fence', 1] }, { $multiply: [{ $toLong: NO
 
 class MongodbStore implements LockStore {
   readonly name = 'mongodb';
+  readonly defaultTtl = DEFAULT_TTL_MS;
   readonly modes = ['exclusive'] as const;
   readonly guarantees: StoreGuarantees = {
     ownership: true,

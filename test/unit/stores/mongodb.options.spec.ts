@@ -19,6 +19,10 @@ it.each<[MongodbOptions, string]>([
   expect(mongodbStore(options).description).toBe(`${description}, collection "distributed_lock"`);
 });
 
+it('the default lease outlasts a frozen primary, and is known before the store has connected', () => {
+  expect([mongodbStore({ url }).defaultTtl, mongodbRecords({ url }).defaultTtl]).toEqual([60_000, 60_000]);
+});
+
 it.each<[object, string]>([
   [{ url: 'mongodb://app:hunter2@db' }, 'url names no database. Set the option database'],
   [{ url: 'mongodb://app:hunter2@db/?authSource=admin' }, 'url names no database'],
