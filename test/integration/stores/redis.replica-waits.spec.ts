@@ -120,7 +120,7 @@ it('waits after every kind of grant, renewal and completion, but not for a short
     expect([String(write), await waitsOf(write)]).toEqual([String(write), 1]);
   }
   expect(await waitsOf(() => store.acquire(request('held')))).toBe(0);
-  expect(await waitsOf(() => take(store, 'short', { ttl: 1_000 }))).toBe(0);
+  expect(await waitsOf(() => take(store, 'short', { ttl: 900 }))).toBe(0);
 });
 
 it('sends no WAIT without a replica, and waits for one that attaches later', async () => {
@@ -143,7 +143,10 @@ it('waits for a replica although the user may not run INFO', async () => {
   gate.lag(LAG);
   const late = await openLocks({ url, options });
   expect(await isReplicated(late.store, replica)).toBe(true);
-  await until(() => elapse(1_200).then(() => isReplicated(early.store, replica)));
+  await until(async () => {
+    await elapse(1_200);
+    return isReplicated(early.store, replica);
+  });
   expect([...early.warnings, ...late.warnings]).toEqual([]);
 });
 
@@ -155,7 +158,9 @@ it.each(['stalled', 'died'])(
     const before = await callsOf(primary.port, 'wait');
     if (fault === 'died') await replica.kill();
     else gate.lag(Infinity);
-    for (const end = performance.now() + 3_000; performance.now() < end; await elapse(20)) {
+    const end = performance.now() + 3_000;
+    while (performance.now() < end) {
+      // The second call is sent while WAIT blocks the connection for longer than commandTimeout.
       await Promise.all([0, 50].map(async (delay) => (await take(store, await elapse(delay, newOwner()))).release()));
     }
     expect((await callsOf(primary.port, 'wait')) - before).toBeLessThanOrEqual(1);

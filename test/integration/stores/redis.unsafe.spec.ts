@@ -1,5 +1,5 @@
 // Servers that can lose locks or records, outside of development and tests.
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockStore, RecordStore } from '../../../lib/core/contract/index.js';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
@@ -9,6 +9,7 @@ import { ask } from '../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
+import { inProduction } from '../../support/stores/in-production.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
 import { NEVER, newOwner, take } from '../../support/stores/requests.js';
@@ -16,8 +17,7 @@ import { until } from '../../support/time.js';
 
 const cleanUps = useCleanUps();
 const [started, opened] = [serverStarter(cleanUps), storeOpener(cleanUps)];
-beforeEach(() => void jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV: 'production' }));
-afterEach(() => void jest.restoreAllMocks());
+beforeEach(() => inProduction(cleanUps));
 
 const EVICTING = ['--maxmemory', '100mb', '--maxmemory-policy', 'volatile-lru'];
 // Nothing listens on this port.

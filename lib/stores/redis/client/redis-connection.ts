@@ -154,7 +154,7 @@ export class RedisConnection {
     });
   }
 
-  /** Sends a command that may block its connection for `duration` ms. It and the requests behind it get that time too. */
+  /** Sends a command that may block its connection for `duration` ms. The requests behind it get that time too. */
   async block<T>(send: () => Promise<T>, key: string, duration: number): Promise<T> {
     this.#blocking.count += 1;
     this.#blocking.duration = duration;

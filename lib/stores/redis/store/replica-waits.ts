@@ -15,8 +15,10 @@ import { atOnce, type Replicas, type Write } from './redis-replicas.js';
 const WAIT_MS = 500;
 /** An idle server checks the timeout of WAIT only ten times a second. */
 const SERVER_TICK_MS = 100;
-/** A lease that is shorter could expire during its own WAIT and the one ahead of it. */
-const MIN_TTL_MS = 4 * WAIT_MS;
+/** A lease that is shorter could expire during a WAIT that times out. */
+const MIN_TTL_MS = 2 * WAIT_MS;
+/** A lease must outlast its own WAIT and the one ahead of it, and then those of its first renewal. */
+const MIN_WAITS_PER_TTL = 6;
 /** The pause after a timeout, so that a replica that is always too slow delays few calls. */
 const PAUSE = { initial: 1_000, max: 30_000 };
 const COUNT_INTERVAL_MS = 1_000;
@@ -65,7 +67,7 @@ export class ReplicaWaits implements Replicas {
     const result = await inTurn(() => this.connection.run(script, keys, write.args, options));
     if (!waits || !hasWritten(result.reply)) return result;
     const primary = this.#primaryOf(key);
-    if (!primary.hasReplica) return result;
+    if (!primary.hasReplica || ttl < MIN_WAITS_PER_TTL * primary.shortestDuration) return result;
     try {
       await this.#confirm(primary, key);
       return result;
@@ -104,9 +106,11 @@ export class ReplicaWaits implements Replicas {
 
 /** The WAITs of one connection. One runs at a time, and all writes made in the meantime share the next. */
 class Primary {
+  /** The distance of the replica: the time that the fastest confirmation took, in ms, or 0 before the first. */
+  shortestDuration = 0;
+  #lastDuration = 0;
   #inFlight: Promise<void> | undefined;
   #next: Promise<void> | undefined;
-  #lastDuration = 0;
   /** The timeouts since the last confirmation. */
   #timeouts = 0;
   #pausedUntil = -Infinity;
@@ -203,6 +207,7 @@ class Primary {
     if (reply === undefined) return;
     if (integerOf(reply) === 0) return this.#pause(key);
     this.#lastDuration = systemClock.now() - start;
+    this.shortestDuration = Math.min(this.shortestDuration || Infinity, this.#lastDuration);
     this.#hasSeenReplica = true;
     this.#timeouts = 0;
   }
