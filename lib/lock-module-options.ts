@@ -48,6 +48,11 @@ export interface LockModuleOptions extends Omit<
   /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
   readonly defaultStore?: string;
   /**
+   * Declares that the locks of this module have no key in common with those of another `LockModule.forRoot()` in the
+   * application. Otherwise both must have the same stores. Default `false`.
+   */
+  readonly independent?: boolean;
+  /**
    * How long the start-up retries a store that is unreachable or not ready. The first failure after that time ends
    * the start-up, so with `0` nothing is retried. A wrong password, database or option never is. Default 30 s.
    */
@@ -145,6 +150,7 @@ const RULES = {
   store: rules.optional(rules.store),
   stores: rules.optional(severalStores),
   defaultStore: rules.optional(rules.storeName),
+  independent: rules.withDefault(false, rules.bool),
   startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
   lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
@@ -168,6 +174,7 @@ const RULES = {
 } satisfies RulesFor<LockModuleOptions & LockModuleExtras>;
 
 type Own =
+  | 'independent'
   | 'startupTimeout'
   | 'lazyConnect'
   | 'abortOnDisconnect'

@@ -1,5 +1,6 @@
 import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
+import type { AnyNamedStore } from './core/engine/backend/named-store.js';
 import { requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import {
@@ -91,6 +92,13 @@ async function start(
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
+  if (!options.independent && options.defaults.enabled) {
+    const named = (store: string): AnyNamedStore => runtime.backend({ store }, 'LockModule');
+    ref.sharedStores = new Map([...options.stores.keys()].map((name) => [name, named(name)])).set(
+      'default',
+      named(options.defaults.store),
+    );
+  }
   shutdown.join({
     module: 'LockModule',
     begin: () => runtime.engine.beginShutdown(options.shutdownTimeout),

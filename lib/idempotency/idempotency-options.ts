@@ -109,6 +109,12 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /**
+   * Declares that the calls of this module have no key in common with those of another `IdempotencyModule.forRoot()` in
+   * the application. Otherwise both must have the same record stores.
+   * @default false
+   */
+  readonly independent?: boolean;
+  /**
    * A function of the HTTP request that returns the identity of its caller. A recorded response is replayed only to the
    * same caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or
    * a subdomain. Default: the ID of `request.user`.
@@ -230,6 +236,7 @@ const MODULE_RULES = {
   scope: rules.optional(
     rules.func<IdempotencyScope>(`a function that identifies the caller, such as ${SCOPE_EXAMPLE}`),
   ),
+  independent: rules.withDefault(false, rules.bool),
   maxSize: rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1)),
   replayHeaders: (value: unknown, name: string, callSite: string): string[] => {
     if (value === undefined) return [];

@@ -134,11 +134,11 @@ export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   readonly events = new EventHub<IdempotencyEvents>(IDEMPOTENCY_EVENT_NAMES);
   readonly codec: RecordCodec;
+  readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly logger = new Logger('IdempotencyModule');
   private readonly reportOutage = outageReporter(this.logger);
   private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly recordContext: RecordContext;
-  private readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */

@@ -11,6 +11,7 @@ import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core
 import { optionError } from '../core/options/index.js';
 import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
+import { requireSharedStores } from '../nest/discovery/shared-stores.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
@@ -87,8 +88,9 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
     }
   }
 
-  /** @throws LockOptionsError for an unsupported use of `@Idempotent()` */
+  /** @throws LockOptionsError for an unsupported use of `@Idempotent()`, or another module with different stores */
   afterInit(): void {
+    requireSharedStores(this.discovery, IdempotencyRuntimeRef, 'a call can run twice');
     checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
   }
 }
@@ -107,7 +109,8 @@ function configuredProviders(): Provider[] {
             begin: () => runtime.beginShutdown(),
             close: () => runtime.close().finally(() => ref.close()),
           });
-          const { telemetry, records } = runtime.settings;
+          const { telemetry, records, independent } = runtime.settings;
+          if (!independent) ref.sharedStores = runtime.backends;
           const stores = [...records].map(([name, store]) => ({ name, backend: store.name }));
           await telemetry?.attachIdempotency({ stores, events: runtime.events });
           return runtime;

@@ -1,5 +1,6 @@
 import { Inject, type Type } from '@nestjs/common';
 import { systemClock } from '../core/contract/index.js';
+import type { AnyNamedStore } from '../core/engine/backend/named-store.js';
 import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
 import { CustomProviders } from './custom-providers.js';
@@ -22,6 +23,8 @@ export abstract class RuntimeRef<T> {
   readonly [BRAND] = true;
   /** Whether the module has shut down, or has failed to start. */
   isClosed = false;
+  /** The stores, by name, that other configurations of the module in this application must have too. */
+  sharedStores: ReadonlyMap<string, AnyNamedStore> = new Map();
   private starting: Promise<T> | undefined;
   private readonly waiters = new Set<(starting: Promise<T>) => void>();
 

@@ -158,7 +158,7 @@ describe('@LeaderElection', () => {
   it('is refused with two LockModules, each of which would elect a leader', async () => {
     const stores = [memoryStore(), memoryStore()];
     const closings = stores.map((store) => jest.spyOn(store, 'close'));
-    const imports = stores.map((store) => LockModule.forRoot({ store }));
+    const imports = stores.map((store) => LockModule.forRoot({ store, independent: true }));
     const app = await Test.createTestingModule({ imports, providers: [Feed] })
       .setLogger(logger)
       .compile();

@@ -366,23 +366,6 @@ describe('LockModule', () => {
     expect(lock.held).toBe(false);
   });
 
-  it('warns once if an application configures it twice', async () => {
-    const warned: string[] = [];
-    const logger = { ...silent, warn: (line: string) => void warned.push(line) };
-    const start = async (...stores: LockStore[]) => {
-      const imports = stores.map((store) => LockModule.forRoot({ store }));
-      const app = await Test.createTestingModule({ imports }).setLogger(logger).compile();
-      await app.init();
-      await app.close();
-    };
-    await start(memoryStore());
-    expect(warned).toEqual([]);
-    await start(memoryStore(), memoryStore(), memoryStore());
-    expect(warned).toEqual([
-      expect.stringMatching(/configures 3 LockModules.*LockModule\.forRoot\(\{ stores.*locks and jobs/),
-    ]);
-  });
-
   it.each([
     [false, [expect.stringMatching(/^Locking is disabled \(enabled: false\)/)]],
     [true, []],

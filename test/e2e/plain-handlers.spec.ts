@@ -141,7 +141,7 @@ it('responds with 423, but refuses <ctx.…> keys, without the interceptor', asy
 
 it('responds the same way when the module is not global, and alongside another LockModule', async () => {
   const local = LockModule.forRoot({ store: memoryStore(), isGlobal: false, interceptor: true });
-  @Module({ imports: [LockModule.forRoot({ store: memoryStore(), isGlobal: false })] })
+  @Module({ imports: [LockModule.forRoot({ store: memoryStore(), isGlobal: false, independent: true })] })
   class Other {}
   const locks = await start([local, { module: Other }]);
   await using _held = await locks.acquire('order');

@@ -8,7 +8,9 @@ import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { refuseContractHandler } from '../method-decorator.js';
 import { refuseGrpcStream } from '../nest-internals.js';
 import { RunOnce } from '../run-once.js';
+import { LockRuntimeRef } from '../runtime-ref.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
+import { requireSharedStores } from './shared-stores.js';
 
 const logger = new Logger('LockModule');
 
@@ -26,11 +28,12 @@ export class LockExplorer implements OnModuleInit {
 
   /**
    * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
-   *   with the module's defaults
+   *   with the module's defaults, or if another `LockModule` has different stores
    */
   @RunOnce()
   async onModuleInit(): Promise<void> {
     try {
+      requireSharedStores(this.discovery, LockRuntimeRef, 'a key can have two holders');
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
     } catch (error) {
       // Nest does not close an application that failed to start, and open connections would keep the process alive.
@@ -38,19 +41,6 @@ export class LockExplorer implements OnModuleInit {
       throw error;
     }
     this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
-    this.warnOfMultipleModules();
-  }
-
-  /** Warns about several `LockModule`s in one application. That can be deliberate, but is more often a mistake. */
-  private warnOfMultipleModules(): void {
-    const runtimes = this.discovery.getProviders().filter(({ token }) => token === LockRuntime);
-    // Every module runs this check, but only the first one warns.
-    if (runtimes.length < 2 || (runtimes[0]?.instance as LockRuntime).engine !== this.runtime.engine) return;
-    logger.warn(
-      `This application configures ${runtimes.length} LockModules, each with its own LockService: locks of one do not ` +
-        'exclude locks of another, unless their stores are the same backend with the same prefix. To use several stores, configure one module: ' +
-        "LockModule.forRoot({ stores: { default: …, other: … } }), and give the locks and jobs of the second one store: 'other'.",
-    );
   }
 
   private check({ type, methods }: DecoratedClass): void {

@@ -7,6 +7,8 @@ export function describeStore({ name, description }: Pick<LockStore, 'name' | 'd
   return description === undefined ? name : `${name}, ${description}`;
 }
 
+export type AnyNamedStore = NamedStore<LockStore> | NamedStore<RecordStore>;
+
 /**
  * A lock store or a record store, with its name in the module. Opens the store once, and retries on the next use if
  * opening fails.
@@ -23,10 +25,10 @@ export class NamedStore<S extends (LockStore | RecordStore) & Reusable<S>> {
 
   constructor(
     readonly name: string,
-    store: S,
+    readonly configured: S,
     warn: (warning: string) => void,
   ) {
-    this.#use = new StoreUse(store);
+    this.#use = new StoreUse(configured);
     this.store = this.#use.store;
     this.store.onWarning = warn;
   }
@@ -52,6 +54,12 @@ export class NamedStore<S extends (LockStore | RecordStore) & Reusable<S>> {
       },
     );
     return this.#opening;
+  }
+
+  /** Whether two stores are known to keep the same data. Most have no description before they are open. */
+  isSameAs({ configured, store }: AnyNamedStore): boolean {
+    if (configured === this.configured) return true;
+    return store.description !== undefined && describeStore(store) === describeStore(this.store);
   }
 
   close(): Promise<void> {

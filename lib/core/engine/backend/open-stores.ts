@@ -2,17 +2,15 @@ import { backoff } from '../../../utils/backoff.js';
 import { onAbort } from '../../../utils/cancellation.js';
 import { printable } from '../../../utils/printable.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
-import type { Clock, LockStore, RecordStore } from '../../contract/index.js';
+import type { Clock } from '../../contract/index.js';
 import { detailOf, isRetryable } from '../../errors/index.js';
-import type { NamedStore } from './named-store.js';
+import type { AnyNamedStore } from './named-store.js';
 
 /** About as long as `TypeOrmModule` and `MongooseModule` wait for their servers. */
 export const DEFAULT_STARTUP_TIMEOUT = 30_000;
 
 const RETRY_BACKOFF = { initial: 100, max: 1_000 };
 const LOG_INTERVAL_MS = 3_000;
-
-type AnyNamedStore = NamedStore<LockStore> | NamedStore<RecordStore>;
 
 /** How a start-up waits for its stores. */
 export interface StartupWait {
