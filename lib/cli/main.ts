@@ -147,7 +147,7 @@ function packageVersion(): string {
   return manifest.version;
 }
 
-/** A store's advice to pass a client or a pool, which only an application can follow, and its replacement here. */
+/** A store's advice that only an application can follow, such as to pass a client, and its replacement here. */
 const CLIENT_ADVICE = [
   [/, or pass a (client|pool of it)/, ''],
   [
@@ -155,6 +155,7 @@ const CLIENT_ADVICE = [
     'This tool takes no client or pool. Use LockService or the inspector in the application.',
   ],
   [/For Sentinel, .*/, 'For Sentinel, pass the URL of the current primary)'],
+  [/Say which is meant\..*/, `Pass the schema of the application's start-up log: --options '{"schema":"NAME"}'.`],
 ] as const;
 
 function withoutClientAdvice(message: string): string {
