@@ -26,9 +26,10 @@ class Worker {
     return id;
   }
 
-  // Each of these two causes a warning at start-up, as does an inspector without a guard.
-  @OnOneInstance('unscheduled')
-  async unscheduled(): Promise<void> {}
+  // Each of these two causes a warning at start-up: there is no ScheduleModule, and no claim.
+  @Interval(60_000)
+  @OnOneInstance('claimed')
+  async claimed(): Promise<void> {}
 
   @Interval(60_000)
   @DistributedLock('scheduled')
@@ -51,7 +52,7 @@ it('runs each step of the start-up once if Nest repeats its hooks', async () => 
   const locks = module.get(LockService);
   const listen = jest.spyOn(locks, 'on');
   const warnings = [...log.warnings];
-  expect(warnings).toHaveLength(3);
+  expect(warnings).toHaveLength(2);
 
   await module.createNestApplication({ logger: log }).init();
 
