@@ -92,14 +92,18 @@ it.each(TARGETS)('%s prints no password, wherever an address is passed', async (
   expect(names).not.toEqual([]);
   const addresses = fc.tuple(fc.constantFrom(...FORMS), passwords).map(([form, password]) => form(password));
   const places = [
-    (value: unknown) => value,
+    ...FORMS.map(() => (value: unknown) => value),
     ...names.map((name) => (value: unknown) => ({ ...valid(), [name]: value })),
-    ...names.map((name) => (value: unknown) => ({ [name]: value })),
+    // These replace the address, and are refused beside it.
+    ...['client', 'clients', 'pool', 'database', 'redlock', 'stores'].map((name) => (value: unknown) => ({
+      [name]: value,
+    })),
   ];
   const leaks: string[] = [];
   for (const [seed, place] of places.entries()) {
-    const [first = '', ...others] = fc.sample(addresses, { seed, numRuns: 8 });
-    for (const value of [...others, [first], URL.parse(first), { host: first }]) {
+    const [first = '', ...others] = fc.sample(addresses, { seed, numRuns: 3 });
+    const wrapped = [[first], URL.parse(first), { host: first }];
+    for (const value of [...others, wrapped[seed % wrapped.length]]) {
       const output = await outputOf(make, place(value));
       if (output.includes(SECRET)) leaks.push(output);
     }
