@@ -24,7 +24,7 @@ import {
   type Values,
 } from './core/options/index.js';
 import type { ContendedCall } from './nest/decorators/locked-method.js';
-import { show } from './utils/show.js';
+import { show, withoutSecrets } from './utils/show.js';
 
 /** Options for `LockModule.forRoot()`: the stores, and the default options for every lock. */
 export interface LockModuleOptions extends Omit<
@@ -135,7 +135,7 @@ const SHAPE = {
 const severalStores: Rule<ReadonlyMap<string, LockStore>> = (value, name, callSite) => {
   const stores = Object.entries(rules.object(value, name, callSite));
   if (stores.length === 0) throw optionError(callSite, `${name} is empty. Give at least one store`);
-  return new Map(stores.map(([key, store]) => [key, rules.store(store, `${name}.${key}`, callSite)]));
+  return new Map(stores.map(([key, store]) => [key, rules.store(store, `${name}.${withoutSecrets(key)}`, callSite)]));
 };
 
 /** Rejects a {@link LockModuleExtras} option in a factory's result: Nest needs its value before the factory runs. */

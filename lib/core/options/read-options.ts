@@ -1,4 +1,4 @@
-import { show } from '../../utils/show.js';
+import { showKind, withoutSecrets } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
 import { isUnclearLease, requireUnits } from './units.js';
@@ -68,7 +68,7 @@ function applyRules<R extends Rules>(rules: R, given: Given, callSite: string, p
 
 export function requireOptions(options: unknown, callSite: string, example: string): Given {
   if (isObject(options) && !Array.isArray(options)) return options;
-  throw optionError(callSite, `the options are ${show(options)}, but must be an object such as ${example}`);
+  throw optionError(callSite, `the options are ${showKind(options)}, but must be an object such as ${example}`);
 }
 
 /** @throws LockOptionsError unless exactly one of the two options is set */
@@ -127,7 +127,9 @@ function unknownOption(
 ): LockOptionsError {
   const names = known.map((each) => prefix + each).join(', ');
   const hint = suggestion === undefined ? '' : ` Did you mean "${prefix}${suggestion}"?`;
-  return new LockOptionsError(`${callSite}: there is no option "${prefix}${name}". Valid options: ${names}.${hint}`);
+  return new LockOptionsError(
+    `${callSite}: there is no option "${prefix}${withoutSecrets(name)}". Valid options: ${names}.${hint}`,
+  );
 }
 
 /**

@@ -88,11 +88,16 @@ beforeEach(() => void jest.replaceProperty(Error, 'stackTraceLimit', 0));
 afterEach(() => void jest.restoreAllMocks());
 
 it.each(TARGETS)('%s prints no password, wherever an address is passed', async (_, make, valid) => {
-  const names = /Valid options: ([\w, ]+)/.exec(await outputOf(make, { ...valid(), zzz: 1 }))?.[1]?.split(', ') ?? [];
+  const refusal = await outputOf(make, { ...valid(), zzz: 1 });
+  // A path can contain any character, so the file of SQLite is named in full.
+  const names = (/Valid options: ([\w, ]+)/.exec(refusal)?.[1]?.split(', ') ?? []).filter(
+    (name) => name !== 'filename',
+  );
   expect(names).not.toEqual([]);
   const addresses = fc.tuple(fc.constantFrom(...FORMS), passwords).map(([form, password]) => form(password));
   const places = [
     ...FORMS.map(() => (value: unknown) => value),
+    (value: unknown) => ({ ...valid(), [String(value)]: true }),
     ...names.map((name) => (value: unknown) => ({ ...valid(), [name]: value })),
     // These replace the address, and are refused beside it.
     ...['client', 'clients', 'pool', 'database', 'redlock', 'stores'].map((name) => (value: unknown) => ({
@@ -102,7 +107,7 @@ it.each(TARGETS)('%s prints no password, wherever an address is passed', async (
   const leaks: string[] = [];
   for (const [seed, place] of places.entries()) {
     const [first = '', ...others] = fc.sample(addresses, { seed, numRuns: 3 });
-    const wrapped = [[first], URL.parse(first), { host: first }];
+    const wrapped = [[first], URL.parse(first), { host: first }, { [first]: true }];
     for (const value of [...others, wrapped[seed % wrapped.length]]) {
       const output = await outputOf(make, place(value));
       if (output.includes(SECRET)) leaks.push(output);

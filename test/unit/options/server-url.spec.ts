@@ -135,9 +135,9 @@ it.each([
   ['etcdStore', etcdStore],
   ['zookeeperStore', zookeeperStore],
   ['LockModule.forRoot', (options: never) => LockModule.forRoot(options)],
-] as const)('a URL passed instead of the options of %s is shown without its password', (_, make) => {
+] as const)('a URL passed instead of the options of %s is not quoted', (_, make) => {
   const error = failureOf(() => make('redis://app:S3CRET@b@127.0.0.1/0' as never));
-  expect(error).toMatchObject({ code: 'LOCK_OPTIONS', message: expect.stringContaining("'redis://…@127.0.0.1/0'") });
+  expect(error).toMatchObject({ code: 'LOCK_OPTIONS', message: expect.stringContaining('the options are a string') });
 });
 
 describe("the error for an '@' in the name of a database", () => {

@@ -22,6 +22,6 @@ it('an option that is undefined gets the default of records, not that of locks',
 it.each([redisRecords, postgresRecords, mysqlRecords, sqliteRecords])(
   '%p refuses a string as its options',
   (create) => {
-    expect(() => create('address' as never)).toThrow("the options are 'address', but must be an object");
+    expect(() => create('address' as never)).toThrow('the options are a string, but must be an object');
   },
 );

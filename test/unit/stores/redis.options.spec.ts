@@ -39,7 +39,7 @@ describe('the options of redisStore', () => {
   it.each([
     [undefined, /options are undefined/],
     [null, /options are null/],
-    ['redis://localhost', /options are 'redis:/],
+    ['redis://localhost', /options are a string/],
     [{}, /neither client nor url/],
     [{ url, client: {} }, /both client and url/],
     [{ host: 'localhost', port: 6379 }, /no option "host".*Did you mean "url"\?/],

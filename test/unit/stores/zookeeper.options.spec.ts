@@ -35,7 +35,7 @@ describe('the options of zookeeperStore', () => {
   it.each([
     [undefined, /options are undefined/],
     [null, /options are null/],
-    ['zk:2181', /options are 'zk:2181'/],
+    ['zk:2181', /options are a string/],
     [{}, /neither client nor connectionString/],
     [{ connectionString, client: {} }, /both client and connectionString/],
     [{ connectionString, rot: '/x' }, /no option "rot".*root/],
