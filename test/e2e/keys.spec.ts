@@ -1,7 +1,7 @@
 // Keys of decorated methods, where another decorator, a bundler or the database disagrees about what a name or a value
 // is.
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { Injectable, Logger, type Type } from '@nestjs/common';
+import { describe, expect, it } from '@jest/globals';
+import { Injectable, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Binary, ObjectId, UUID } from 'bson';
 import { transformSync } from 'esbuild';
@@ -21,7 +21,6 @@ await shareNestWithCommonJs();
 const { Transactional } = await import('@nestjs-cls/transactional');
 
 useVirtualTime();
-afterEach(() => void jest.restoreAllMocks());
 
 async function start<T>(provider: Type<T>) {
   const app = await Test.createTestingModule({ imports: [lockModule()], providers: [provider] })
@@ -176,10 +175,10 @@ it.each([
   ['0', true],
   ['nightly', false],
   ['dto.id:all', false],
-])("warns of the key '%s', which another library would substitute: %s", (key, isWarned) => {
-  const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-  decorateCompiled('class Orders { async pay(orderId, dto) {} }', DistributedLock(key));
-  expect(warn.mock.calls.flat()).toEqual(isWarned ? [expect.stringContaining(`Write '<${key}>'`)] : []);
+])("refuses the key '%s', which another library would substitute: %s", (key, isRefused) => {
+  const decorate = () => decorateCompiled('class Orders { async pay(orderId, dto) {} }', DistributedLock(key));
+  if (isRefused) expect(decorate).toThrow(`Write <${key}>`);
+  else expect(decorate).not.toThrow();
 });
 
 describe('a BSON ID', () => {

@@ -70,7 +70,8 @@ export function refuseForeignPlaceholders(template: string, context: KeyContext)
     if (sure !== undefined || NAMES_A_VALUE.test(path) || isParameter(path) || isParameter(camelCase(path)))
       refuse(text);
     const rest = template.slice(index + text.length);
-    const isTag = NameTemplate.dependsOnCall(rest) || (tag !== undefined && context.allowsTag(rest));
+    const leadsKey = index === 0 && rest !== '';
+    const isTag = NameTemplate.dependsOnCall(rest) || (tag !== undefined && (leadsKey || context.allowsTag(rest)));
     if (word === undefined && !isTag) refuse(text);
   }
   if (!template.includes('<')) for (const [text] of template.matchAll(BARE_NAMES)) if (isParameter(text)) refuse(text);

@@ -54,7 +54,8 @@ describe.each([
       '%sku%',
     ].map((text) => [`stock:${text}`, '<dto.sku>']),
     ['stock/:sku', '<dto.sku>'],
-    ['{sku}:stock', '<dto.sku>'],
+    ['{sku}', '<dto.sku>'],
+    ['{orderId}:pay', '<dto.orderId>'],
     ['order:{order_id}', '<dto.order_id>'],
     ['order#orderId', '<dto.orderId>'],
     ['order:@orderId', '<dto.orderId>'],
@@ -99,6 +100,7 @@ it.each<[string, keyof Methods, string]>([
   ['ORDER#<dto.id>#ITEMS', 'byTenant', 'ORDER#7#ITEMS'],
   ['@acme/billing:Orders#pay', 'byTenant', '@acme/billing:Orders#pay'],
   ['caf%C3%A9:%d0%b0:100%', 'byTenant', 'caf%C3%A9:%d0%b0:100%'],
+  ['{orders}:lock', 'byDto', '{orders}:lock'],
   ['{reports}:nightly', 'constant', '{reports}:nightly'],
   ['lock:{reports}', 'constant', 'lock:{reports}'],
 ])('keeps the text of %p on %s()', (template, name, key) => {
@@ -106,8 +108,8 @@ it.each<[string, keyof Methods, string]>([
 });
 
 it('advises a function that keeps the key, and a name that keeps the records', () => {
-  expect(() => keyOf('{orders}:lock', 'byDto')).toThrow("which keeps the key: () => '{orders}:lock'.");
-  expect(keyOf(() => '{orders}:lock', 'byDto')).toBe('{orders}:lock');
+  expect(() => keyOf('lock:{orders}', 'byDto')).toThrow("which keeps the key: () => 'lock:{orders}'.");
+  expect(keyOf(() => 'lock:{orders}', 'byDto')).toBe('lock:{orders}');
   expect(() => decorate(Idempotent('pay:<0>:{eu}'), 'byDto')).toThrow(
     /with lockKey, and add \{ name: 'pay:\*:\{eu\}' \}/,
   );
