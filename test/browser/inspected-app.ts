@@ -1,5 +1,6 @@
 import { Injectable, Module, type INestApplication } from '@nestjs/common';
 import { NestFactory, type AbstractHttpAdapter } from '@nestjs/core';
+import { Interval } from '@nestjs/schedule';
 import type { AddressInfo } from 'node:net';
 import {
   DistributedLock,
@@ -29,6 +30,7 @@ export class Shop {
     return from + to;
   }
 
+  @Interval(3_600_000)
   @OnOneInstance('nightly-export')
   async exportAll(): Promise<void> {}
 

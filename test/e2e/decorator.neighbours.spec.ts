@@ -1,6 +1,7 @@
 // Our decorators beside those that read a method, or pass its metadata on, in other ways than Nest's own.
 import { afterEach, describe, expect, it } from '@jest/globals';
 import {
+  applyDecorators,
   Controller,
   Inject,
   Injectable,
@@ -12,6 +13,7 @@ import {
   type ModuleMetadata,
 } from '@nestjs/common';
 import { MessagePattern } from '@nestjs/microservices';
+import { Interval } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { LazyDecorator, WrapParams } from '@toss/nestjs-aop';
 import { boundMethod } from 'autobind-decorator';
@@ -31,7 +33,7 @@ const OURS: [string, () => MethodDecorator][] = [
   ['@DistributedLock()', () => DistributedLock('orders')],
   ['@Idempotent()', () => Idempotent('orders')],
   ['@WithoutOverlapping()', () => WithoutOverlapping('orders')],
-  ['@OnOneInstance()', () => OnOneInstance('orders')],
+  ['@OnOneInstance()', () => applyDecorators(OnOneInstance('orders'), Interval(60_000))],
 ];
 
 function permutations<T>(items: readonly T[]): T[][] {

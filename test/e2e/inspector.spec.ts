@@ -12,6 +12,7 @@ import {
   type NestInterceptor,
 } from '@nestjs/common';
 import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
+import { Interval } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
@@ -65,6 +66,7 @@ class Shop {
     return id;
   }
 
+  @Interval(3_600_000)
   @OnOneInstance('nightly-export')
   async exportAll(): Promise<void> {}
 

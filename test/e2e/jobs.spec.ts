@@ -784,9 +784,20 @@ describe('at start-up', () => {
     expect(warnings).toEqual([]);
   });
 
-  it('@OnOneInstance without a schedule causes a warning', async () => {
-    await instance('a', [jobWith(OnOneInstance())]);
-    expect(warnings).toEqual([expect.stringContaining('no tick to claim')]);
+  it('@OnOneInstance without a schedule is refused', async () => {
+    await expect(instance('a', [jobWith(OnOneInstance())])).rejects.toThrow('no tick to claim');
+  });
+
+  it('a schedule may be turned off by its option, an override or a mock', async () => {
+    class Manual extends Report {
+      override async run(): Promise<string> {
+        return 'by hand';
+      }
+    }
+    await instance('a', [Manual, jobWith(OnOneInstance('disabled'), Cron('* * * * *', { disabled: true }))]);
+    using _mock = jest.spyOn(Report.prototype, 'run').mockResolvedValue('mocked');
+    await instance('b', [Report]);
+    expect(warnings).toEqual([]);
   });
 
   it('a missing ScheduleModule causes a warning', async () => {
@@ -915,6 +926,7 @@ describe('the keys of jobs', () => {
 
   it('two jobs share a key only if both set it explicitly', async () => {
     abstract class Base {
+      @Cron(EVERY_MINUTE)
       @OnOneInstance()
       async run(): Promise<void> {}
     }
@@ -939,6 +951,7 @@ describe('the keys of jobs', () => {
 
     @Injectable()
     class Left {
+      @Cron(EVERY_MINUTE)
       @OnOneInstance('shared')
       async run(): Promise<void> {}
     }
@@ -949,6 +962,7 @@ describe('the keys of jobs', () => {
     }
     @Injectable()
     class Rival {
+      @Cron(EVERY_MINUTE)
       @OnOneInstance('shared')
       async run(): Promise<void> {}
     }
@@ -990,9 +1004,11 @@ describe('the keys of jobs', () => {
     class Regional {
       readonly region = 'eu';
 
+      @Cron(EVERY_MINUTE)
       @OnOneInstance('sync:<this.region>')
       async sync(): Promise<void> {}
 
+      @Cron(EVERY_MINUTE)
       @OnOneInstance('sync:<this.region>')
       async export(): Promise<void> {}
     }

@@ -183,8 +183,9 @@ describe.each<[string, () => object, MethodDecorator]>([
   });
 });
 
-it('accepts @OnOneInstance() on a listener, because it takes no lock', async () => {
-  await start(lockModule(), { providers: [classWith('onEvent', stack(OnWorkerEvent('drained'), OnOneInstance()))] });
+it('refuses @OnOneInstance() on a listener for its lack of a schedule, because it takes no lock', async () => {
+  const providers = [classWith('onEvent', stack(OnWorkerEvent('drained'), OnOneInstance()))];
+  await expect(start(lockModule(), { providers })).rejects.toThrow('no tick to claim');
 });
 
 it('lets the hook of a gateway call a locked method, even the one that it overrides', async () => {

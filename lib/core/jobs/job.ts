@@ -172,8 +172,14 @@ export class Job {
   /**
    * Stores the job on the prototype, because another decorator may replace the function without copying its metadata.
    */
-  markOn(prototype: object, method: string | symbol): void {
+  markOn(prototype: object, method: string | symbol, wrapper: object): void {
     Reflect.defineMetadata(JOB, this, prototype, method);
+    Reflect.defineMetadata(JOB, this, wrapper);
+  }
+
+  /** Whether a function is the decorated method, as opposed to an override or a mock of it. */
+  isMethod(method: object): boolean {
+    return Reflect.getMetadata(JOB, method) === this;
   }
 
   /**

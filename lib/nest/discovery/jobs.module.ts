@@ -16,6 +16,7 @@ const logger = new Logger('LockModule');
 interface JobInstance extends Registration {
   /** The name of the method. */
   readonly name: string;
+  readonly method: object;
   /** `Class.method`, with the class that is provided. */
   readonly label: string;
   readonly job: Job;
@@ -98,20 +99,22 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     return this.scheduled.find((each) => each.job === job && each.instance === instance);
   }
 
-  private checkTicks({ job, instance, name, isStatic, hasClaims, hasTicks }: JobInstance): void {
+  private checkTicks({ job, instance, name, method, isStatic, hasClaims, hasTicks }: JobInstance): void {
     if (!hasClaims) return;
+    const callSite = `@OnOneInstance() on ${job.name}`;
     if (!hasTicks) {
-      logger.warn(
-        `@OnOneInstance() on ${job.name} has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every call runs. ` +
-          'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time.',
+      // An override or a mock may turn the schedule off.
+      if (!job.isMethod(method)) return;
+      throw optionError(
+        callSite,
+        'the method has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every instance would run each call. ' +
+          'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time. To turn a schedule off, keep @Cron(), with disabled: true',
       );
-      return;
     }
     // The scheduler itself warns that it ignores a request-scoped provider.
     if (!isStatic || this.scheduler !== 'present') return;
     // A test may have replaced the method on the instance, and its schedule with it.
     if (!isScheduled(Reflect.get(instance as object, name) as object)) return;
-    const callSite = `@OnOneInstance() on ${job.name}`;
     runtimeRefOf(instance, callSite);
     if (this.scheduledOf(job, instance) !== undefined) return;
     throw optionError(
@@ -161,7 +164,8 @@ function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobIn
       if (job !== owner && job.withoutOverlapping === undefined) continue;
       const hasClaims = job === owner && job.onOneInstance !== undefined;
       const hasTicks = job === owner && isScheduled(method);
-      for (const registration of registrations) found.push({ ...registration, name, label, job, hasClaims, hasTicks });
+      for (const registration of registrations)
+        found.push({ ...registration, name, method, label, job, hasClaims, hasTicks });
     }
   }
   return found;

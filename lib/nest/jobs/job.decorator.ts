@@ -80,7 +80,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       return result;
     };
     replaceMethod(target, name, descriptor, wrapped);
-    job.markOn(target, name);
+    job.markOn(target, name, wrapped);
     injectRuntimeRef(target);
   };
 }
