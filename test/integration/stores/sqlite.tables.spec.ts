@@ -41,12 +41,12 @@ const runAdvised = async (error: unknown) => database.exec(await printedSchema(.
 describe.each([
   [
     'locks',
-    (createTable: boolean, more = {}) =>
+    (createTable: boolean, more?: object) =>
       locks(sqliteStore({ filename: backend.filename, table, createTable, ...more })),
   ],
   [
     'records',
-    (createTable: boolean, more = {}) =>
+    (createTable: boolean, more?: object) =>
       records(sqliteRecords({ filename: backend.filename, table, createTable, ...more })),
   ],
 ])('%s', (_name, create) => {

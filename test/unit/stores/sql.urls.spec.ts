@@ -128,6 +128,7 @@ describe('a MySQL URL', () => {
 
   test.each([
     ['host=/cloudsql/shop', /parameter host, which mysql2 would ignore/],
+    ['ssl-ca=/missing.pem', /a file in ssl-ca that cannot be read \(ENOENT\)/],
     ['database=other', /parameter database/],
     ['schema=other', /parameter schema/],
     ['password=hunter2', /parameter password/],
@@ -146,7 +147,7 @@ describe.each([
     ['?sslmode=', /unknown value for sslmode/],
     ['?sslaccept=hunter2', /unknown value for sslaccept/],
     ['?sslmode=require&ssl=false', /turns TLS off with ssl, and asks for it with sslmode/],
-    ['?sslkey=hunter2', /a file in sslkey that cannot be read \(ENOENT\)/],
+    ['?sslkey=-----BEGIN+PRIVATE+KEY-----hunter2', /PEM text in sslkey/],
     ['?pool_timeout=5?sslmode=require', /misplaced parameter/],
     [';user=app;password=hunter2', /misplaced parameter/],
     ['?pool_timeout=5#&sslmode=require', /has a '#'/],

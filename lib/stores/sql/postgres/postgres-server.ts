@@ -38,7 +38,7 @@ export function postgresServer(settings: PostgresSettings): SqlServer {
  * session counts only if the application has a connect hook: behind transaction pooling it may have been left by
  * another client.
  *
- * @throws LockOptionsError when the server is too old or the schema is missing or unclear; LockStoreError when it is read-only
+ * @throws LockOptionsError when the server is too old or the schema is unclear; LockStoreError when it is read-only
  */
 async function locate(run: RunSql, settings: PostgresSettings, user: TableUser): Promise<Location> {
   const { address } = settings;

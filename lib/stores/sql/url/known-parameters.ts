@@ -11,7 +11,7 @@ export interface Vocabulary {
   readonly harmless: readonly string[];
 }
 
-/** Of Prisma, libpq, JDBC, Doctrine and Rails. The store has its own pool and timeouts, and sends its own statements. */
+/** Of Prisma, libpq, JDBC, Doctrine and Rails. The store has its own pool, timeouts and statements. */
 const TUNING = [
   ...['\\w*(timeout|lifetime|keepalive)\\w*', 'pool\\w*', 'connectionlimit', 'max', 'min', 'maxconnections'],
   ...['pgbouncer', 'statementcachesize', 'singleuseconnections', '(auto)?reconnect', 'applicationname'],

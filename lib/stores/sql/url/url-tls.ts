@@ -36,7 +36,7 @@ const FILES: Readonly<Record<string, TlsFile>> = { sslrootcert: 'ca', sslca: 'ca
 export interface UrlTls {
   /** `undefined` if the URL says nothing about TLS. */
   readonly mode: TlsMode | undefined;
-  readonly files: readonly { readonly option: TlsFile; readonly path: string; readonly content: string }[];
+  readonly files: readonly { readonly option: TlsFile; readonly path: string; read(): string }[];
 }
 
 /** Whether {@link readTls} takes the parameter with this {@link plainWord}. */
@@ -44,7 +44,7 @@ export const isTlsKey = (key: string): boolean => Object.hasOwn(SWITCHES, key) |
 
 export const isSslMode = (value: string): boolean => Object.hasOwn(SSL_MODE, plainWord(value));
 
-/** @throws LockOptionsError for an unknown value, a contradiction, or a file that cannot be read */
+/** @throws LockOptionsError for an unknown value or a contradiction */
 export function readTls(all: readonly UrlParameter[], refuse: Refuse): UrlTls {
   const parameters = all.filter(({ key }) => isTlsKey(key));
   const demands = parameters.map((parameter) => ({ name: parameter.name, mode: modeOf(parameter, refuse) }));
@@ -58,9 +58,12 @@ export function readTls(all: readonly UrlParameter[], refuse: Refuse): UrlTls {
   const files = parameters.flatMap((parameter) => {
     const option = FILES[parameter.key];
     if (option === undefined || isSystemCa(parameter)) return [];
+    // The error for a missing file would show the key.
+    if (parameter.value.includes('-----BEGIN'))
+      throw refuse(`has PEM text in ${parameter.name}. Give the path of a file`);
     // For Prisma, sslcert is the CA. Without a key, it cannot be the certificate of the client.
     const isCa = option === 'cert' && !hasKey;
-    return [{ option: isCa ? ('ca' as const) : option, path: parameter.value, content: read(parameter, refuse) }];
+    return [{ option: isCa ? ('ca' as const) : option, path: parameter.value, read: () => read(parameter, refuse) }];
   });
   const mode = MODES.findLast((each) => demands.some((demand) => demand.mode === each));
   return { mode: mode ?? (files.length > 0 ? 'require' : undefined), files };
@@ -71,13 +74,14 @@ export function readTls(all: readonly UrlParameter[], refuse: Refuse): UrlTls {
  * the check of the certificate, it is made. As in libpq and the MySQL clients, `require` checks only with a CA.
  *
  * @param given the driver's option `ssl`
+ * @throws LockOptionsError if a file cannot be read
  */
 export function tlsOptions({ mode, files }: UrlTls, given: Readonly<Record<string, unknown>> | undefined): object {
   const hasCa = files.some(({ option }) => option === 'ca');
   const byDefault = mode === 'on' || (mode !== 'no-verify' && (hasCa || given !== undefined));
   return {
     ...(given && copyOf(given)),
-    ...Object.fromEntries(files.map(({ option, content }) => [option, content])),
+    ...Object.fromEntries(files.map((file) => [file.option, file.read()])),
     rejectUnauthorized: mode === 'verify-ca' || mode === 'verify-full' || (given?.['rejectUnauthorized'] ?? byDefault),
   };
 }
@@ -101,7 +105,6 @@ function read({ name, value }: UrlParameter, refuse: Refuse): string {
   try {
     return readFileSync(value, 'utf8');
   } catch (error) {
-    // The value is not shown, because it may be the key itself.
     const { code } = error as NodeJS.ErrnoException;
     throw refuse(`names a file in ${name} that cannot be read (${code}). Give its absolute path`);
   }
