@@ -48,15 +48,23 @@ describe('minHold at shutdown', () => {
   });
 
   it.each([
-    ['etcd', 1, () => etcdStore({ hosts: 'localhost:2379' })],
-    ['ZooKeeper', 1, () => zookeeperStore({ connectionString: 'localhost:2181' })],
-    ['PostgreSQL', 0, () => postgresStore({ connection })],
-  ])('on %s causes %i warnings at start-up', async (_, count, store) => {
-    const decorated = await start({ store: store(), lazyConnect: true }, Reports);
-    const configured = await start({ store: store(), lazyConnect: true, minHold: '1m' });
-    await Promise.all([decorated.app.close(), configured.app.close()]);
+    ['etcd', (options: object) => etcdStore({ hosts: 'localhost:2379', ...options })],
+    ['zookeeper', (options: object) => zookeeperStore({ connectionString: 'localhost:2181', ...options })],
+  ])('on %s is refused, unless the store allows it to end early', async (name, store) => {
+    const advice = `pass allowDataLoss: true to ${name}Store()`;
+    await expect(start({ store: store({}), lazyConnect: true }, Reports)).rejects.toThrow(/Reports.send: minHold is/);
+    await expect(start({ store: store({}), lazyConnect: true, minHold: '1m' })).rejects.toThrow(advice);
+    const manual = await start({ store: store({}), lazyConnect: true });
+    await expect(manual.app.get(LockService).acquire('k', { minHold: '1m' })).rejects.toThrow(advice);
 
-    expect(decorated.warnings).toEqual(Array(count).fill(expect.stringMatching(/Reports.send.* minHold of 60000 ms/)));
-    expect(configured.warnings).toEqual(Array(count).fill(expect.stringContaining('LockModule has a minHold')));
+    const allowed = await start({ store: store({ allowDataLoss: true }), lazyConnect: true }, Reports);
+    await Promise.all([manual.app.close(), allowed.app.close()]);
+    expect(allowed.warnings).toEqual([]);
+  });
+
+  it('is allowed on a store with leases', async () => {
+    const { app, warnings } = await start({ store: postgresStore({ connection }), lazyConnect: true }, Reports);
+    await app.close();
+    expect(warnings).toEqual([]);
   });
 });

@@ -309,6 +309,8 @@ export interface LockStore {
    * for each call, so `open()` may change it.
    */
   readonly defaultTtl?: number | undefined;
+  /** For a store whose locks end with a session: whether `minHold` is allowed, although it can end early. */
+  readonly allowDataLoss?: boolean | undefined;
 
   /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */
   readonly warnings?: readonly string[];

@@ -109,7 +109,6 @@ export class LockRuntime {
   backendFor(options: ResolvedLockOptions, callSite: string): Backend {
     const backend = this.engine.backend(options.store ?? this.defaults.store, callSite);
     if (options.enabled) requireSupport(backend, options, callSite);
-    backend.checkMinHold(options, callSite);
     return backend;
   }
 }

@@ -40,7 +40,6 @@ export class LockExplorer implements OnModuleInit {
       await this.shutdown.closeAtOnce();
       throw error;
     }
-    this.runtime.backend(undefined, 'LockModule').checkMinHold(this.runtime.defaults, 'LockModule');
   }
 
   private check({ type, methods }: DecoratedClass): void {

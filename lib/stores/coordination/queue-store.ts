@@ -57,6 +57,12 @@ export interface GuardingLockStore<Clause> extends LockStore {
   guardTxn(lock: GuardedLock): readonly [Clause, ...Clause[]];
 }
 
+interface QueueSettings {
+  /** In ms. It limits how long a lost event can delay a waiter. */
+  readonly pollInterval: number;
+  readonly allowDataLoss: boolean;
+}
+
 /**
  * Implements locks as queues of entries. The first entry holds the key. Each waiter watches only the entries that block
  * it (for an exclusive lock, its predecessor), so that a release wakes few processes.
@@ -79,8 +85,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
 
   constructor(
     private readonly dialect: QueueDialect<S, C>,
-    /** `pollInterval` is in ms. It limits how long a lost event can delay a waiter. */
-    private readonly settings: { readonly pollInterval: number },
+    private readonly settings: QueueSettings,
     /** The live sessions of this store and of its duplicates: `guardTxn()` accepts the locks of all of them. */
     private readonly guardedSessions = new Set<S>(),
   ) {
@@ -92,6 +97,10 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       open: (opening) => dialect.open(opening).then(() => dialect),
       close: (_opened, closed) => dialect.close(closed, this.#keepHolds),
     });
+  }
+
+  get allowDataLoss(): boolean {
+    return this.settings.allowDataLoss;
   }
 
   get warnings(): readonly string[] {
@@ -265,7 +274,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
 /** Creates a queue store that can be duplicated for further applications. */
 export function queueStore<S extends LiveSession, C>(
   createDialect: () => QueueDialect<S, C>,
-  settings: { readonly pollInterval: number },
+  settings: QueueSettings,
 ): GuardingLockStore<C> {
   const guardedSessions = new Set<S>();
   return duplicable(() => new QueueStore(createDialect(), settings, guardedSessions));

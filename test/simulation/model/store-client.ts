@@ -52,6 +52,8 @@ export class StoreClient implements LockStore {
   readonly reports: StatusReport[] = [];
   /** The owners that hold a key or are requesting one. */
   readonly activeOwners = new Set<Owner>();
+  /** The invariants know that `minHold` ends with a session. */
+  readonly allowDataLoss = true;
   readonly #owners = new Map<string, Owner>();
   readonly #holds = new Map<Owner, ModelHold>();
   #heartbeat: Timer | undefined;

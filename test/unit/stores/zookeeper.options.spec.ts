@@ -29,6 +29,7 @@ describe('the options of zookeeperStore', () => {
       connectTimeout: 5_000,
       pollInterval: 5_000,
       tickTime: undefined,
+      allowDataLoss: false,
     });
   });
 

@@ -11,7 +11,6 @@ const DEFAULT_TTL_MS = 30_000;
 /** A lock store of the engine. Reports its opening and its warnings as events. */
 export class Backend extends NamedStore<LockStore> {
   readonly #warn = throttledLog((warning) => this.events.emit('storeWarning', { store: this.name, warning }));
-  #hasWarnedOfMinHold = false;
 
   constructor(
     name: string,
@@ -39,18 +38,6 @@ export class Backend extends NamedStore<LockStore> {
     this.#warn('retries', () => `requests for "${key}" keep failing, and are retried: ${detailOf(cause)}`);
   }
 
-  /** Warns once if the store cannot keep a key for `minHold` after this process has exited. */
-  checkMinHold({ minHold, enabled }: ResolvedLockOptions, callSite: string): void {
-    if (minHold === 0 || !enabled || this.#hasWarnedOfMinHold) return;
-    if (this.store.guarantees.expiry === 'lease') return;
-    this.#hasWarnedOfMinHold = true;
-    const warning =
-      `${callSite} has a minHold of ${minHold} ms, but these ${this.store.name} locks end with their session. If this process stops sooner, ` +
-      'the key is free early and the work can run again. Use a store with leases, such as redisStore() or postgresStore(). ' +
-      `${BEFORE_CHANGING_STORE}.`;
-    this.events.emit('storeWarning', { store: this.name, warning });
-  }
-
   protected override onOpened(): void {
     const { name: backend, description, guarantees, warnings = [] } = this.store;
     this.events.emit('storeOpened', { store: this.name, backend, description, guarantees });
@@ -63,13 +50,13 @@ const OR_FENCING =
   "guarantee: 'efficiency' here or, for a job or @LeaderElection(), in the module.";
 
 /**
- * Checks that a store supports the requested mode and guarantee.
+ * Checks that a store supports the requested mode, `minHold` and guarantee.
  *
  * @throws LockOptionsError with the reasons and the alternatives if it does not
  */
 export function requireSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
-  { guarantee, mode }: Pick<ResolvedLockOptions, 'guarantee' | 'mode'>,
+  { guarantee, mode, minHold }: Pick<ResolvedLockOptions, 'guarantee' | 'mode' | 'minHold'>,
   callSite: string,
 ): void {
   if (!store.modes.includes(mode.kind)) {
@@ -77,6 +64,13 @@ export function requireSupport(
     throw new LockOptionsError(
       `${callSite}: ${requested}, but the store "${name}" (${store.name}) supports only: ${store.modes.join(', ')}. ` +
         `Use an exclusive lock, or a store that supports this mode, such as redisStore() or postgresStore(). ${BEFORE_CHANGING_STORE}.`,
+    );
+  }
+  if (minHold > 0 && store.guarantees.expiry === 'session' && !store.allowDataLoss) {
+    throw new LockOptionsError(
+      `${callSite}: minHold is ${minHold} ms, but the locks of the store "${name}" (${store.name}) end with their session. If this process ` +
+        `stops sooner, the key is free early, and the work can run again. To accept that, pass allowDataLoss: true to ${store.name}Store(). ` +
+        `Otherwise use a store with leases, such as redisStore() or postgresStore(). ${BEFORE_CHANGING_STORE}.`,
     );
   }
   if (guarantee === 'efficiency') return;
