@@ -54,7 +54,7 @@ export function testBundler(bundler: Target['bundler']): void {
     'Install etcd3': { store: etcdStore({ hosts: '127.0.0.1:1' }) },
     'Install node-zookeeper-client': { store: zookeeperStore({ connectionString: '127.0.0.1:1' }) },
     'install better-sqlite3': { store: sqliteStore({ filename: 'locks.db', driver: 'better-sqlite3' }) },
-    'install @opentelemetry/api': { store: memoryStore(), telemetry: openTelemetry() },
+    'install @opentelemetry/api': { store: memoryStore({ singleProcess: true }), telemetry: openTelemetry() },
   }).then(() => runApplication({ ...api, store: memoryStore({ singleProcess: true }) }));`;
     expect(await bundleAndRun(sandbox, target, subpaths, body)).toEqual({
       clients: [],

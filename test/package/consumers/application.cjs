@@ -6,4 +6,11 @@ const { memoryStore } = require('nestjs-distributed-lock/memory');
 const { runApplication } = require('./exercise.cjs');
 
 // An error that nobody catches ends the process with a code of its own.
-void runApplication({ Module, NestFactory, DistributedLock, LockModule, LockService, store: memoryStore() });
+void runApplication({
+  Module,
+  NestFactory,
+  DistributedLock,
+  LockModule,
+  LockService,
+  store: memoryStore({ singleProcess: true }),
+});

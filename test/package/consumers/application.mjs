@@ -5,4 +5,11 @@ import { DistributedLock, LockModule, LockService } from 'nestjs-distributed-loc
 import { memoryStore } from 'nestjs-distributed-lock/memory';
 import { runApplication } from './exercise.cjs';
 
-await runApplication({ Module, NestFactory, DistributedLock, LockModule, LockService, store: memoryStore() });
+await runApplication({
+  Module,
+  NestFactory,
+  DistributedLock,
+  LockModule,
+  LockService,
+  store: memoryStore({ singleProcess: true }),
+});

@@ -31,7 +31,7 @@ for (const [name, decorators] of Object.entries(locks)) {
 Controller()(Reports);
 
 // The release takes as long as on a server.
-const store = memoryStore();
+const store = memoryStore({ singleProcess: true });
 const acquire = store.acquire.bind(store);
 store.acquire = async (request) => {
   const result = await acquire(request);

@@ -46,7 +46,7 @@ async function start(interceptor = false) {
   Controller()(Downloads);
 
   class App {}
-  const imports = [LockModule.forRoot({ store: memoryStore(), interceptor })];
+  const imports = [LockModule.forRoot({ store: memoryStore({ singleProcess: true }), interceptor })];
   Module({ imports, controllers: [Downloads], providers: [Reports] })(App);
   const warnings = [];
   const logger = { log() {}, error() {}, warn: (message) => warnings.push(message) };

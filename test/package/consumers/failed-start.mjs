@@ -17,9 +17,12 @@ const compile = (options, ...providers) =>
   Test.createTestingModule({ imports: [LockModule.forRoot(options)], providers }).compile();
 
 const failing = { provide: 'database', useFactory: () => Promise.reject(new Error('no database')) };
-await assert.rejects(compile({ store: memoryStore() }, failing), /no database/);
-await assert.rejects(compile({ store: memoryStore(), wait: 'soon' }), /wait is 'soon'/);
+await assert.rejects(compile({ store: memoryStore({ singleProcess: true }) }, failing), /no database/);
+await assert.rejects(compile({ store: memoryStore({ singleProcess: true }), wait: 'soon' }), /wait is 'soon'/);
 
-const app = await compile({ store: memoryStore() }, { provide: Orders, useFactory: () => new Orders() });
+const app = await compile(
+  { store: memoryStore({ singleProcess: true }) },
+  { provide: Orders, useFactory: () => new Orders() },
+);
 assert.equal(await app.get(Orders).pay(), 'paid');
 await app.close();

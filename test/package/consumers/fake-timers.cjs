@@ -10,7 +10,7 @@ exports.specifyFakeTimers = ({ describe, expect, test }, timers, imports) => {
     test('a manual clock advances', async () => {
       expect(setImmediate).toHaveProperty('clock');
       const clock = manualClock();
-      const locks = fakeLockService({ clock, store: memoryStore({ clock }) });
+      const locks = fakeLockService({ clock, store: memoryStore({ singleProcess: true, clock }) });
       await locks.acquire('order:7');
       const refusal = locks.acquire('order:7').catch(({ code }) => code);
       await clock.advance(5_000);
@@ -18,7 +18,7 @@ exports.specifyFakeTimers = ({ describe, expect, test }, timers, imports) => {
     });
 
     test('close() returns when the last call has ended', async () => {
-      const locks = await createLockService({ store: memoryStore(), logger: false });
+      const locks = await createLockService({ store: memoryStore({ singleProcess: true }), logger: false });
       const lock = await locks.acquire('order:7');
       const closed = locks.close();
       await lock.release();

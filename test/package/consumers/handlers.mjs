@@ -63,7 +63,7 @@ Controller()(Accounts);
 
 async function call(path, { interceptor = false, filters = [] } = {}) {
   class App {}
-  const imports = [LockModule.forRoot({ store: memoryStore(), interceptor })];
+  const imports = [LockModule.forRoot({ store: memoryStore({ singleProcess: true }), interceptor })];
   Module({ imports, controllers: [Shop, Accounts], providers: [Orders] })(App);
   const app = await core.NestFactory.create(App, { logger: false, abortOnError: false });
   await app.useGlobalFilters(...filters).listen(0, '127.0.0.1');

@@ -14,8 +14,8 @@ function moduleOf(imports, { global = false } = {}) {
   return Feature;
 }
 
-const locks = (options) => LockModule.forRoot({ store: memoryStore(), ...options });
-const records = () => IdempotencyModule.forRoot({ records: memoryRecords() });
+const locks = (options) => LockModule.forRoot({ store: memoryStore({ singleProcess: true }), ...options });
+const records = () => IdempotencyModule.forRoot({ records: memoryRecords({ singleProcess: true }) });
 
 const APPLICATIONS = {
   locks: () => [locks()],

@@ -23,7 +23,7 @@ Controller('payments')(Payments);
 
 class AppModule {}
 Module({
-  imports: [IdempotencyModule.forRoot({ records: memoryRecords() })],
+  imports: [IdempotencyModule.forRoot({ records: memoryRecords({ singleProcess: true }) })],
   controllers: [Payments],
 })(AppModule);
 

@@ -29,7 +29,7 @@ const injecting = (provider, token) =>
   LockModule.forRootAsync({
     imports: [moduleOf({ providers: [provider], exports: [token] })],
     inject: [token],
-    useFactory: () => ({ store: memoryStore() }),
+    useFactory: () => ({ store: memoryStore({ singleProcess: true }) }),
   });
 const feature = () => moduleOf({ imports: [LockModule], providers: [Orders] });
 

@@ -11,7 +11,10 @@ const guard = { canActivate: (context) => context.switchToHttp().getRequest().he
 
 class AppModule {}
 Module({
-  imports: [LockModule.forRoot({ store: memoryStore() }), LockInspectorModule.forRoot({ path: '/admin/locks', guard })],
+  imports: [
+    LockModule.forRoot({ store: memoryStore({ singleProcess: true }) }),
+    LockInspectorModule.forRoot({ path: '/admin/locks', guard }),
+  ],
 })(AppModule);
 
 const app = await NestFactory.create(AppModule, { logger: ['error'], abortOnError: false });

@@ -17,7 +17,7 @@ for (const [name, schedule] of Object.entries(SCHEDULES)) {
   Object.defineProperty(Jobs.prototype, name, descriptor);
 }
 
-const store = memoryStore();
+const store = memoryStore({ singleProcess: true });
 const ticks = [];
 const skipped = new Set();
 

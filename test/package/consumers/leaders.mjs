@@ -33,7 +33,7 @@ LeaderElection('feed')(Feed);
 
 const imports = [
   slow({ global: true }),
-  LockModule.forRoot({ store: memoryStore() }),
+  LockModule.forRoot({ store: memoryStore({ singleProcess: true }) }),
   slow({ imports: [slow({ imports: [slow()], providers: [Feed] })] }),
   slow({ global: true }),
 ];

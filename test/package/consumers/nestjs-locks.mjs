@@ -16,7 +16,9 @@ class LocksStorage {
 class LocksModule {}
 Module({ providers: [LocksStorage], exports: [LocksStorage] })(LocksModule);
 class AppModule {}
-Module({ imports: [LocksModule], providers: [provideLockStore(LocksStorage, memoryStore())] })(AppModule);
+Module({ imports: [LocksModule], providers: [provideLockStore(LocksStorage, memoryStore({ singleProcess: true }))] })(
+  AppModule,
+);
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
 const { source } = app.get(LocksStorage, { strict: false });

@@ -32,7 +32,7 @@ const scenarios = {
       'Install etcd3': { store: all.etcdStore({ hosts: '127.0.0.1:1' }) },
       'Install node-zookeeper-client': { store: all.zookeeperStore({ connectionString: '127.0.0.1:1' }) },
       'install better-sqlite3': { store: all.sqliteStore({ filename: 'locks.db', driver: 'better-sqlite3' }) },
-      'install @opentelemetry/api': { store: all.memoryStore(), telemetry: all.openTelemetry() },
+      'install @opentelemetry/api': { store: all.memoryStore({ singleProcess: true }), telemetry: all.openTelemetry() },
     });
   },
 

@@ -25,7 +25,7 @@ function locking({ global = false, imports = [] } = {}) {
   return Locking;
 }
 
-const store = memoryStore();
+const store = memoryStore({ singleProcess: true });
 const imports = [
   locking({ global: true }),
   LockModule.forRoot({ store, shutdownTimeout: '1s' }),
@@ -54,7 +54,7 @@ await assert.rejects(locks.acquire('key'), { code: 'LOCK_SHUTDOWN' });
 // Nest 10 and 11 run two overlapping shutdowns side by side. The stores close when the first has called all hooks.
 seen.length = 0;
 const twice = await NestFactory.createApplicationContext(
-  locking({ imports: [LockModule.forRoot({ store: memoryStore() })] }),
+  locking({ imports: [LockModule.forRoot({ store: memoryStore({ singleProcess: true }) })] }),
   { logger: false },
 );
 await Promise.allSettled([twice.close(), twice.close()]);

@@ -7,7 +7,7 @@ exports.specify = ({ test, expect }, { Test, ...imports }) => {
 
   test('locks with the store in memory', async () => {
     const Orders = ordersUnder(DistributedLock);
-    const modules = [LockModule.forRoot({ store: memoryStore() })];
+    const modules = [LockModule.forRoot({ store: memoryStore({ singleProcess: true }) })];
     const app = await Test.createTestingModule({ imports: modules, providers: [Orders] }).compile();
     await app.init();
     const locks = app.get(LockService);

@@ -11,7 +11,7 @@ async function start(metadata, configure) {
   class App {
     configure = configure;
   }
-  Module({ imports: [LockModule.forRoot({ store: memoryStore() })], ...metadata })(App);
+  Module({ imports: [LockModule.forRoot({ store: memoryStore({ singleProcess: true }) })], ...metadata })(App);
   const app = await NestFactory.create(App, { logger: false, abortOnError: false });
   await app.init();
   await app.close();
