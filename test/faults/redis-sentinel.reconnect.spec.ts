@@ -67,7 +67,7 @@ test('a lock survives a failover that is announced while ioredis looks up the ma
   proxy.blackHole();
   const { port } = (await set.master()).server;
   const clients = String(await ask(port, 'CLIENT', 'LIST'));
-  await ask(port, 'CLIENT', 'KILL', 'ID', /^id=(\d+) .* cmd=eval/m.exec(clients)![1]!);
+  await ask(port, 'CLIENT', 'KILL', 'ID', /^id=(\d+) .* cmd=(eval|wait)/m.exec(clients)![1]!);
   await until(() => proxy.accepted > accepted);
   await set.failover();
   await until(async () => (await listeners()) === 0);

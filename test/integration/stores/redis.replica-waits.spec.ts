@@ -219,7 +219,8 @@ it('waits at the node of the key with a cluster client that has a keyPrefix', as
     const { client, close } = await clusterClients[family]({ nodes: cluster.nodes, keyPrefix, options: { keyPrefix } });
     cleanUps.push(close);
     const records = await opened(redisRecords({ client, commandTimeout }));
-    for (const key of Array.from({ length: 10 }, newOwner)) {
+    // A prefix moves the slots of keys with one length alike, possibly within each node.
+    for (const key of Array.from({ length: 10 }, (_, index) => family + '.'.repeat(index))) {
       const name = `${keyPrefix}idempotency:record:${key}`;
       const { server } = await cluster.masterOfSlot(cluster.slotOf(name));
       const before = await callsOf(server.port, 'wait');

@@ -18,9 +18,10 @@ const waitReplicas = { count: 1, timeout: '100ms' };
 
 /** `calls`: the master dies at the very moment at which the last of so many is answered. */
 const cases = {
-  'replicas keep up': { lag: 0, calls: 200 },
+  'replicas keep up, waitReplicas: false': { lag: 0, calls: 200, waitReplicas: false },
+  [`replicas are ${LAG} ms behind, waitReplicas: false`]: { lag: LAG, calls: 200, waitReplicas: false },
   [`replicas are ${LAG} ms behind`]: { lag: LAG, calls: 200 },
-  [`replicas are ${LAG} ms behind, waitReplicas: 1`]: { lag: LAG, calls: 200, waitReplicas },
+  'replicas receive nothing': { lag: null, calls: 20 },
   'replicas receive nothing, waitReplicas: 1': { lag: null, calls: 20, waitReplicas },
 };
 
@@ -43,7 +44,7 @@ export async function run({ failovers = 10 }) {
  * Two processes, as far as Redis can tell. What the first was granted when the master died, the second then tries to
  * get.
  */
-async function failOver(set, { lag, calls, waitReplicas = false }) {
+async function failOver(set, { lag, calls, waitReplicas }) {
   await set.call('heal');
   const [first, second] = [await processOf(set, waitReplicas), await processOf(set, waitReplicas)];
   try {

@@ -15,6 +15,8 @@ const calls = {
     const dead = await set.killMaster();
     set.lag(0);
     await set.promoted(dead);
+    // The leading sentinel announces the new master only after this, and ioredis then drops its requests in flight.
+    await set.waitForReplicas(1);
   },
   /** ms; `null`: for ever. */
   lag: (delay) => set.lag(delay ?? Infinity),
