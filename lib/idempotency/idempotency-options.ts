@@ -38,7 +38,7 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
    * blocks the key. Default: 20 s, or more on a store whose failover needs it: 70 s on Redis Sentinel and Cluster, and
-   * 60 s on a MongoDB replica set.
+   * 60 s on MongoDB.
    */
   readonly lockTtl?: Duration;
   /**

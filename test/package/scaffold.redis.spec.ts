@@ -159,22 +159,32 @@ it('compiles and passes the examples of the testing guide', async () => {
   for (const file of [ownFile, others]) rmSync(sandbox.path('shop', file));
 });
 
+it("starts the first recipe on a stock Redis with the README's .env, and refuses to without its NODE_ENV", async () => {
+  const restore = addPaymentRecipe(redisUrl);
+  const { start, environment } = quickStart;
+  const { url, group } = await startInstance(start, environment);
+  expect((await fetch(`${url}/payments`, { method: 'POST' })).status).toBe(403);
+  await group.stop('SIGKILL');
+
+  const inProduction = startInstance(start, environment.replace(/^NODE_ENV=.*/m, ''));
+  await expect(inProduction).rejects.toThrow('neither an append-only file nor a replica');
+  rmSync(sandbox.path('shop/.env'));
+  restore();
+});
+
 it("passes the scaffold's e2e test with the first recipe and no Redis only with the guide's overrides", async () => {
   const e2e = () => inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS);
   await expect(e2e()).rejects.toThrow('REDIS_URL');
 
-  const [spec, module] = ['test/app.e2e-spec.ts', 'src/app.module.ts'];
-  const originals = [spec, module].map((file) => [file, readFileSync(sandbox.path('shop', file))] as const);
-  const recipe = quickStart.paymentRecipe.replace('localhost:6379', `127.0.0.1:${await freePort()}`);
-  const nest = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';\n";
-  const guard = 'class SignatureGuard { canActivate = () => false; }\n';
-  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + guard + recipe);
-  edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
+  const spec = 'test/app.e2e-spec.ts';
+  const original = readFileSync(sandbox.path('shop', spec));
+  const restore = addPaymentRecipe(`redis://127.0.0.1:${await freePort()}`);
   const { code } = exampleWith('overrideProvider(LOCK_MODULE_OPTIONS)');
   const [imports, statement] = code.split('\n\n');
   edit(spec, /const moduleFixture[^;]*;/, () => statement!, `${imports}\n`);
   await e2e();
-  for (const [file, original] of originals) writeFileSync(sandbox.path('shop', file), original);
+  writeFileSync(sandbox.path('shop', spec), original);
+  restore();
 });
 
 it("passes the scaffold's e2e test, with a second test that starts another application", async () => {
@@ -194,6 +204,18 @@ it('names the required version when a store needs one of the old clients', async
   expect(output).toContain('pg 8.11 or later');
   expect(output).toContain('mysql2 3 or later');
 });
+
+/** Adds the README's payment module to the application, and returns the function that removes it. */
+function addPaymentRecipe(url: string): () => void {
+  const module = 'src/app.module.ts';
+  const original = readFileSync(sandbox.path('shop', module));
+  const recipe = quickStart.paymentRecipe.replace('redis://localhost:6379', url);
+  const nest = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';\n";
+  const guard = 'class SignatureGuard { canActivate = () => false; }\n';
+  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + guard + recipe);
+  edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
+  return () => writeFileSync(sandbox.path('shop', module), original);
+}
 
 interface Instance {
   readonly url: string;

@@ -25,7 +25,7 @@ export interface AcquireOptions {
   readonly permits?: number;
   /**
    * The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s, or more on a
-   * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on a MongoDB replica set.
+   * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
    */
   readonly ttl?: Duration;
   /**

@@ -28,7 +28,6 @@ import {
   OnOneInstance,
   WithoutOverlapping,
   type LockModuleOptions,
-  type LockOptions,
 } from '../../../lib/index.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
@@ -150,10 +149,10 @@ async function startRefunds(work: () => Promise<unknown> = async () => undefined
   };
 }
 
-function orderService(key = 'order:<orderId>', options: Pick<LockOptions, 'wait'> = {}) {
+function orderService() {
   @Injectable()
   class OrderService {
-    @DistributedLock(key, options)
+    @DistributedLock('order:<orderId>')
     async pay(orderId: number) {
       return orderId;
     }
@@ -233,8 +232,6 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       await until(() => printed.some((line) => line.includes('[LockInterceptor]')));
     },
   ],
-  [/is plain text/, () => orderService('orderId')],
-  [/wait is 5,/, () => orderService(undefined, { wait: 5 })],
   [
     /"statusCode":503|is unavailable: redis/,
     async () => {
@@ -370,6 +367,15 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
     },
   ],
   [
+    /neither an append-only file/,
+    async () => {
+      const { url } = await started(RedisServer.start());
+      const environment = jest.replaceProperty(process, 'env', { ...process.env, NODE_ENV: undefined });
+      const imports = [IdempotencyModule.forRoot({ records: redisRecords({ url }) })];
+      print(await failureOf(start({ imports })).finally(() => environment.restore()));
+    },
+  ],
+  [
     /WRONGPASS/,
     async () => {
       const { url } = await started(RedisServer.start({ args: ['--requirepass', 'secret'] }));
@@ -465,7 +471,6 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   ],
   // The warning is only for stores that other processes can reach.
   [/is scheduled/, () => startOnRedis({}, { providers: [invoiceJobs([NIGHTLY, DistributedLock('report')])] })],
-  [/has no @Cron/, () => startJob([OnOneInstance('nightly-export')])],
   [/time zone of this process/, () => startJob([Cron('0 3 * * *'), OnOneInstance('nightly-export')])],
   [
     /\[Scheduler\] LockContendedError/,

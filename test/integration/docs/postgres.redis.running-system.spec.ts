@@ -66,7 +66,7 @@ describe('changing the store', () => {
   const VERSIONS = {
     original: withOneStore('postgresStore({ connection })'),
     first: example.code,
-    second: withOneStore('redisStore({ url })').replaceAll(/ *@(Cron|LeaderElection)\(.*\n/g, ''),
+    second: withOneStore('redisStore({ url })').replaceAll(/ *@(Cron|OnOneInstance|LeaderElection)\(.*\n/g, ''),
     third: withOneStore('redisStore({ url })'),
   };
   type Version = keyof typeof VERSIONS;
