@@ -58,7 +58,10 @@ export async function ensureTables(
   if (missing.length > 0) {
     const problem = `cannot find ${at(missing)}`;
     if (!createTable) throw tableError(user, 'missing', `${problem}, and createTable is false`);
-    const onCreated = beforeCreate?.(missing.map(({ name }) => name), at(missing));
+    const onCreated = beforeCreate?.(
+      missing.map(({ name }) => name),
+      at(missing),
+    );
     for (const text of ddl.create(set, missing)) await explained(query(text), `${problem}, and CREATE failed`);
     onCreated?.();
     // An event trigger may have changed the new tables.

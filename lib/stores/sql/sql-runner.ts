@@ -138,7 +138,8 @@ export class SqlRunner {
       });
     return this.use(
       { priority: 'release' },
-      (run) => ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, beforeCreate),
+      (run) =>
+        ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, beforeCreate),
       (error) => server.isConflict(error),
     );
   }

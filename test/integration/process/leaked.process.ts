@@ -47,6 +47,13 @@ await clock.advance(1_000);
 const atLast = await heldKeys();
 const reason = (signal.reason as Error | undefined)?.message;
 console.log(
-  JSON.stringify({ leaked: leaked.sort(), withinLease, afterLease, atLast, reason, kept: kept.map(({ held }) => held) }),
+  JSON.stringify({
+    leaked: leaked.sort(),
+    withinLease,
+    afterLease,
+    atLast,
+    reason,
+    kept: kept.map(({ held }) => held),
+  }),
 );
 await engine.close(0);

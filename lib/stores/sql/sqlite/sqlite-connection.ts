@@ -174,7 +174,8 @@ export class SqliteConnection<Table> {
       const transaction = transactionsOf(database);
       const prepared = transaction(() => {
         const isRunning = this.#lifecycle.current !== undefined;
-        const names = isRunning && createTable ? objects.map(({ name }) => name).filter((name) => !hasTable(database, name)) : [];
+        const names =
+          isRunning && createTable ? objects.map(({ name }) => name).filter((name) => !hasTable(database, name)) : [];
         const description = `${names.map((name) => `"${name}"`).join(', ')} in ${filename}`;
         const warning = names.length > 0 && checkRecreation(user, { names, description }, this.settings);
         // In the same transaction, so that nothing is created if an unrelated table has the same name.
