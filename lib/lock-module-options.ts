@@ -196,7 +196,7 @@ export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
 export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAPE.callSite): ResolvedModuleOptions {
   const values = readOptions({ ...SHAPE, callSite }, RULES, options);
   const stores = storesOf(values, options, callSite);
-  const given = Object.keys(LOCK_DEFAULTS).map((option) => [option, options[option as keyof LockModuleOptions]]);
+  const given = Object.entries(options).filter(([option]) => option in LOCK_DEFAULTS);
   const defaults = {
     ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), callSite),
     store: defaultStoreOf(stores, values.defaultStore, callSite),

@@ -17,11 +17,11 @@ async function start(...imports: DynamicModule[]): Promise<unknown[]> {
 }
 
 describe.each([
-  ['LockModule', memoryStore, (store: object, more = {}) => LockModule.forRoot({ store: store as never, ...more })],
+  ['LockModule', memoryStore, (store: object, more?: object) => LockModule.forRoot({ store: store as never, ...more })],
   [
     'IdempotencyModule',
     memoryRecords,
-    (records: object, more = {}) => IdempotencyModule.forRoot({ records: records as never, ...more }),
+    (records: object, more?: object) => IdempotencyModule.forRoot({ records: records as never, ...more }),
   ],
 ])('an application that configures %s twice', (name, create, configure) => {
   const at = (description: string) => Object.assign(create(), { description });
