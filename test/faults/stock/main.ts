@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { LockErrorCode, isLockError } from '../../../lib/index.js';
+import { LockErrorCode, isLockError, type Lock } from '../../../lib/index.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { tableOf } from '../suite/results.js';
 import { closeClients, type StoreConfig } from '../suite/stores.js';
@@ -55,15 +55,14 @@ class Client {
 
   private constructor(
     readonly instance: Instance,
-    readonly held: { readonly key: string; readonly signal: AbortSignal },
+    readonly held: Lock,
     private readonly callKey: string,
   ) {}
 
   static async start(config: StoreConfig, deployment: Deployment): Promise<Client> {
     const instance = await Instance.start(config);
     const key = await affectedKey(deployment);
-    const { signal } = await instance.locks.acquire(key);
-    return new Client(instance, { key, signal }, await affectedKey(deployment));
+    return new Client(instance, await instance.locks.acquire(key), await affectedKey(deployment));
   }
 
   /** Until `end`, locks a free key, writes records, and tries to take the key of `rival`. */
