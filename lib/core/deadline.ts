@@ -20,16 +20,17 @@ function afterPendingIo(callback: () => void): Timer {
  * as long as the timeout is late, up to {@link MAX_SILENCE_MS}.
  *
  * @param deadline the time on `clock` at which the timeout was due
+ * @param delay the least time to wait, in ms, for a store that holds its replies back
  * @returns `undefined` if there was no stall, and `callback` has already run
  */
-export function afterStall(clock: Clock, deadline: number, callback: () => void): Timer | undefined {
+export function afterStall(clock: Clock, deadline: number, callback: () => void, delay = 0): Timer | undefined {
   // Neither the clock of a test nor fake timers advance during a stall. Real timers are always slightly late.
-  if (clock !== systemClock || clock.now() <= deadline) {
+  if (clock !== systemClock || (clock.now() <= deadline && delay === 0)) {
     callback();
     return undefined;
   }
   let timer = afterPendingIo(() => {
-    timer = clock.after(Math.min(clock.now() - deadline, MAX_SILENCE_MS), callback, true);
+    timer = clock.after(Math.max(delay, Math.min(clock.now() - deadline, MAX_SILENCE_MS)), callback, true);
   });
   return { cancel: () => timer.cancel() };
 }

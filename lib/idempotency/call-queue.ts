@@ -289,7 +289,8 @@ export class CallQueue {
     const now = this.clock.now();
     const isSilent = this.#running === undefined && this.#failure === undefined;
     if (isSilent && Math.max(waiter.since, this.#runningUntil) > deferredAt) {
-      waiter.timer = afterStall(this.clock, deadline, () => this.#timeOut(waiter, deadline, now));
+      const delay = deferredAt === -Infinity ? this.backend.store.replyDelay : 0;
+      waiter.timer = afterStall(this.clock, deadline, () => this.#timeOut(waiter, deadline, now), delay);
     } else {
       this.#reject(waiter, this.#diagnose(waiter));
     }

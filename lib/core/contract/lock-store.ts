@@ -309,6 +309,11 @@ export interface LockStore {
    * for each call, so `open()` may change it.
    */
   readonly defaultTtl?: number | undefined;
+  /**
+   * The time for which the store may still hold its replies back, in ms, because it waits for a replica that it can do
+   * without. A call whose `wait` ends before its reply gets that much more time, once.
+   */
+  readonly replyDelay?: number | undefined;
   /** For a store whose locks end with a session: whether `minHold` is allowed, although it can end early. */
   readonly allowDataLoss?: boolean | undefined;
 

@@ -51,6 +51,8 @@ export interface RecordStore {
   readonly description?: string | undefined;
   /** The `lockTtl` of a call that sets none, in ms. See `LockStore.defaultTtl`. */
   readonly defaultTtl?: number | undefined;
+  /** See `LockStore.replyDelay`. */
+  readonly replyDelay?: number | undefined;
   /** Connects, and creates any missing tables or other objects. See `LockStore.open()`. */
   open(onRetry?: RetryListener): Promise<void>;
   /**

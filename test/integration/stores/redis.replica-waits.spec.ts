@@ -1,6 +1,9 @@
 // What the stores do about replicas if waitReplicas is not set.
 import { describe, expect, it } from '@jest/globals';
+import { Test } from '@nestjs/testing';
 import { SHARED, type LockStore } from '../../../lib/core/contract/index.js';
+import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
+import { LockModule, LockService } from '../../../lib/index.js';
 import { redisRecords, redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { findRedis6, hasServer } from '../../../tools/servers/binaries.mjs';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
@@ -10,6 +13,7 @@ import { ReplicationGate } from '../../../tools/servers/redis/replication-gate.j
 import { RestrictingProxy, type Restrictions } from '../../../tools/servers/redis/restricting-proxy.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../support/clean-ups.js';
+import { silent } from '../../support/fakes/silent-logger.js';
 import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../support/stores/redis/redis-cluster-clients.js';
@@ -96,6 +100,27 @@ describe('a promotion right after a write', () => {
     await promote();
     await take(await opened(redisStore({ url: replica.url, commandTimeout })), 'key');
   });
+});
+
+it.each([
+  ['has stalled', Infinity],
+  ['is slower than that', 2 * LAG],
+])('serves calls with a short wait on free keys if the replica %s', async (_, lag) => {
+  const { primary, gate } = await startPair();
+  const options = { url: primary.url, commandTimeout };
+  const imports = [
+    LockModule.forRoot({ store: redisStore(options), wait: '100ms' }),
+    IdempotencyModule.forRoot({ records: redisRecords(options), wait: '100ms' }),
+  ];
+  const app = await (await Test.createTestingModule({ imports }).setLogger(silent).compile()).init();
+  cleanUps.push(() => app.close());
+  gate.lag(lag);
+  // The later calls are held up by the WAIT of the first.
+  const calls = [0, 50, 100].flatMap((delay) => [
+    elapse(delay).then(() => app.get(LockService).withLock(`key:${delay}`, () => 'ran')),
+    elapse(delay).then(() => app.get(IdempotencyService).run(`key:${delay}`, () => 'ran')),
+  ]);
+  expect(await Promise.all(calls)).toEqual(Array(6).fill('ran'));
 });
 
 it('waits after every kind of grant, renewal and completion, but not for a short lease', async () => {

@@ -232,7 +232,8 @@ export class Waiter implements Queued<Waiter>, Activity {
     const isSilent = refusal.kind === 'unavailable' && refusal.cause === undefined;
     const isNewSilence = isSilent && now - refusal.silentFor > deferredAt;
     if (isNewSilence) {
-      this.#timer = afterStall(clock, deadline, () => this.#timeOut(queue, deadline, now));
+      const delay = deferredAt === -Infinity ? this.#backend.store.replyDelay : 0;
+      this.#timer = afterStall(clock, deadline, () => this.#timeOut(queue, deadline, now), delay);
     } else {
       queue.refuse(this, refusal);
     }

@@ -203,6 +203,10 @@ class RedisRecords implements RecordStore {
     return defaultTtlOf(this.settings, this.#lifecycle.current?.server);
   }
 
+  get replyDelay(): number | undefined {
+    return this.#lifecycle.current?.server.replicas.replyDelay;
+  }
+
   open(onRetry?: RetryListener): Promise<void> {
     return this.#lifecycle.open(onRetry);
   }

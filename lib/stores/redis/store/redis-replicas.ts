@@ -27,6 +27,8 @@ export interface Write<T> {
 
 /** Runs writes as the option `waitReplicas` says. */
 export interface Replicas {
+  /** See `LockStore.replyDelay`. */
+  readonly replyDelay?: number;
   /** Called after the start-up checks, with a key that the store's user may access. */
   open?(key: string): Promise<void>;
   run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>>;

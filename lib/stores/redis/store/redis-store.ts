@@ -68,6 +68,10 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     return defaultTtlOf(this.settings, this.lifecycle.current?.server);
   }
 
+  get replyDelay(): number | undefined {
+    return this.lifecycle.current?.server.replicas.replyDelay;
+  }
+
   /** It does not use `waitLoop()` and `trackingUnsent()`, whose promises every free key would pay for. */
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const { locks, wakeUps, subscriptions } = this.lifecycle.get();

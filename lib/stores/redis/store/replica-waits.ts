@@ -15,6 +15,8 @@ import { atOnce, type Replicas, type Write } from './redis-replicas.js';
 const WAIT_MS = 500;
 /** An idle server checks the timeout of WAIT only ten times a second. */
 const SERVER_TICK_MS = 100;
+/** A reply can be held up by the WAIT ahead of its script, and then by its own. */
+const MAX_DELAY_MS = 2 * (WAIT_MS + SERVER_TICK_MS);
 /** A lease that is shorter could expire during a WAIT that times out. */
 const MIN_TTL_MS = 2 * WAIT_MS;
 /** A lease must outlast its own WAIT and the one ahead of it, and then those of its first renewal. */
@@ -31,11 +33,16 @@ export class ReplicaWaits implements Replicas {
   readonly #primaries = new WeakMap<WatchedNode, Primary>();
   #isOn = false;
   #hasWarned = false;
+  #lastWaitAt = -Infinity;
 
   constructor(
     private readonly connection: RedisConnection,
     private readonly warn: (warning: string) => void,
   ) {}
+
+  get replyDelay(): number {
+    return systemClock.now() - this.#lastWaitAt < MAX_DELAY_MS ? MAX_DELAY_MS : 0;
+  }
 
   /** Tries WAIT, so that the first call meets neither a refusal nor a replica that has stalled. */
   async open(key: string): Promise<void> {
@@ -81,6 +88,7 @@ export class ReplicaWaits implements Replicas {
   }
 
   async #confirm(primary: Primary, key: string): Promise<void> {
+    this.#lastWaitAt = systemClock.now();
     await primary.confirm(key);
     const refusal = primary.node.refusalOf('WAIT');
     if (refusal && !primary.isBlind) this.#warnOfRefusal(refusal);
