@@ -1,5 +1,5 @@
 import { LockUnavailableError } from '../core/errors/index.js';
-import { parseDuration, type Duration } from '../core/options/duration.js';
+import { parseRetain, type Duration } from '../core/options/duration.js';
 import { methodsMissing, optionError } from '../core/options/index.js';
 import { show } from '../utils/show.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
@@ -44,6 +44,7 @@ export interface FencedKey {
 }
 
 const CALL_SITE = 'fencedKey()';
+const DEFAULT_RETAIN_MS = 24 * 3_600_000;
 
 /** Lua's `unpack()` fails for a longer list. */
 const MAX_ARGUMENTS = 7_998;
@@ -85,10 +86,10 @@ export function fencedKey(
   client: FenceClient,
   lock: Fenced,
   key: string,
-  { retain = '24h' }: FencedKeyOptions = {},
+  { retain }: FencedKeyOptions = {},
 ): FencedKey {
   const token = tokenOf(lock, CALL_SITE);
-  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
+  const retainMs = parseRetain(retain, DEFAULT_RETAIN_MS, CALL_SITE);
   if (methodsMissing(client, ['eval']).length > 0) {
     throw optionError(CALL_SITE, `client is ${show(client)}, but must be a client of ioredis, iovalkey or node-redis`);
   }

@@ -5,9 +5,9 @@ import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {
+  givesWay,
   hasMethod,
   isObject,
-  isUnclearLease,
   nested,
   optionError,
   readOptions,
@@ -327,11 +327,14 @@ export function readCallOptions(
   if (Object.keys(options).length === 0) return defaults;
   const shape = { callSite, example: CALL_EXAMPLE, isCall };
   refuseUnknown(options, shape, [...Object.keys(CALL_RULES), 'fingerprint', 'serialize', 'deserialize', ...ownNames]);
-  const read = readOptions(shape, CALL_RULES, options);
-  const set = Object.entries(options).flatMap(([name, value]: [string, unknown]) =>
-    value === undefined || isUnclearLease(name, value) ? [] : [name],
+  const fallbackOf = (name: string) =>
+    name === 'retain' ? defaults.retain : (defaults.lockTtl ?? DEFAULT_LOCK_TTL_MS);
+  const set = Object.entries(options).filter(
+    ([name, value]: [string, unknown]) =>
+      value !== undefined && !(isCall && givesWay(name, value, fallbackOf(name), callSite)),
   );
-  return { ...defaults, ...Object.fromEntries(set.map((name) => [name, read[name as keyof CallSettings]])) };
+  const read = readOptions(shape, CALL_RULES, Object.fromEntries(set));
+  return { ...defaults, ...Object.fromEntries(set.map(([name]) => [name, read[name as keyof CallSettings]])) };
 }
 
 /** @throws LockOptionsError when an option of the decorator is invalid */

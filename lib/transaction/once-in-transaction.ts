@@ -4,7 +4,7 @@ import { canonicalKey, checkKey } from '../core/keys/index.js';
 import {
   optionError,
   optionsAndBody,
-  parseDuration,
+  parseRetain,
   refuseUnknown,
   requireOptions,
   rules,
@@ -35,6 +35,7 @@ const OPTION_NAMES: readonly string[] = [
   'deserialize',
 ];
 const MAX_SIZE = rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1));
+const DEFAULT_RETAIN_MS = 30 * 24 * 3_600_000;
 
 /** The options of `onceInTransaction()`. */
 export interface OnceOptions<T = unknown>
@@ -146,15 +147,7 @@ export async function onceInTransaction<T>(
     'tx, key',
   );
   refuseUnknown(requireOptions(options, CALL_SITE, EXAMPLE), { callSite: CALL_SITE, example: EXAMPLE }, OPTION_NAMES);
-  const {
-    retain = '30d',
-    table = DEFAULT_TABLES.once,
-    fingerprint,
-    maxSize,
-    serialize,
-    deserialize,
-    ...lock
-  } = options;
+  const { retain, table = DEFAULT_TABLES.once, fingerprint, maxSize, serialize, deserialize, ...lock } = options;
   checkCodec(options, CALL_SITE);
   const call = {
     key,
@@ -163,7 +156,7 @@ export async function onceInTransaction<T>(
     fingerprint: fingerprintOf(checkFingerprint(fingerprint, CALL_SITE), CALL_SITE),
     maxSize: MAX_SIZE(maxSize, 'maxSize', CALL_SITE),
   };
-  const retainMs = Math.ceil(parseDuration(retain, { min: 1 }, 'retain', CALL_SITE));
+  const retainMs = parseRetain(retain, DEFAULT_RETAIN_MS, CALL_SITE);
   const session = transactionOf(tx, CALL_SITE);
   const { dialect } = session;
   // The record is read with a lock, which sees past any snapshot.

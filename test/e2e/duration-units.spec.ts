@@ -1,6 +1,7 @@
-import { describe, expect, it, jest } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { DynamicModule } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
+import { parseRetain } from '../../lib/core/options/index.js';
 import { IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
 import {
   createLockService,
@@ -63,6 +64,7 @@ describe('a declared duration', () => {
     ['DistributedLock', 'ttl', 30],
     ['DistributedLock', 'maxHold', 3_600],
     ['DistributedLock', 'minHold', 300],
+    ['DistributedLock', 'minHold', 2_592_000],
     ['Idempotent', 'retain', 3_600],
     ['Idempotent', 'retain', '604800'],
     ['OnOneInstance', 'maxClockSkew', 60],
@@ -83,6 +85,7 @@ describe('a declared duration', () => {
     ['LockModule', 'ttl', 30_000],
     ['LockModule', 'ttl', 90_000],
     ['LockModule', 'ttl', '1500'],
+    ['LockModule', 'maxHold', 86_400_000],
     ['LockModule', 'wait', 0],
     ['LockModule', 'wait', 300],
     ['DistributedLock', 'maxHold', Infinity],
@@ -100,6 +103,8 @@ describe('a declared duration', () => {
 
 describe('the duration of one call', () => {
   const leaseOf = (lock: Lock) => Math.ceil(lock.remaining() / 1_000);
+  const warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+  beforeEach(() => void warn.mockClear());
 
   it.each([5, 30, '30', 300, 3_600])('gives way to the default if it is a renewed ttl of %p', async (ttl) => {
     const clock = manualClock();
@@ -117,6 +122,20 @@ describe('the duration of one call', () => {
     ]).toEqual([20, 20, 20, 20]);
   });
 
+  it('never gives way to a shorter default', async () => {
+    const clock = manualClock();
+    const locks = fakeLockService({ store: memoryStore({ clock }), clock, ttl: '1s' });
+    expect(await locks.withLock('k', { ttl: 5_400 }, leaseOf)).toBe(6);
+  });
+
+  it.each([600, 3_600, 86_400, 2_592_000])('gives way to the default if it is a retain of %p', async (retain) => {
+    const records = memoryRecords();
+    const complete = jest.spyOn(records, 'complete');
+    await using app = await compile(IdempotencyModule.forRoot({ records, retain: '2h' }));
+    await app.get(IdempotencyService).run('k', { retain }, () => 1);
+    expect([complete.mock.calls[0]?.[3], parseRetain(retain, 7_200_000, 'here')]).toEqual([7_200_000, 7_200_000]);
+  });
+
   it('gives way to the default if it is a lockTtl', async () => {
     const records = memoryRecords();
     const acquire = jest.spyOn(records, 'acquire');
@@ -126,23 +145,24 @@ describe('the duration of one call', () => {
     expect(acquire.mock.calls.map(([, , , lockTtl]) => lockTtl)).toEqual([15_000, 300]);
   });
 
-  it('otherwise counts as milliseconds, with one warning if it can end a lock or a record early', async () => {
-    using warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
+  it('otherwise counts as milliseconds', async () => {
     const clock = manualClock();
     const locks = fakeLockService({ store: memoryStore({ clock }), clock });
     await using app = await compile(IdempotencyModule.forRoot({ records: memoryRecords({ clock }), clock }));
     let runs = 0;
 
-    for (const left of [750, 37]) {
+    for (const left of [750, 37, 1_234]) {
       const options = { ttl: left, renew: false, wait: left };
       expect(await locks.withLock('k', options, (lock) => lock.remaining())).toBeLessThan(left);
       await app.get(IdempotencyService).run('k', { retain: left }, () => (runs += 1));
       await clock.advance(left);
     }
-    expect(runs).toBe(2);
-    expect(warn.mock.calls.map(([line]) => String(line).split(',')[0])).toEqual([
-      'withLock(): ttl is 750',
-      'run(): retain is 750',
-    ]);
+    expect(runs).toBe(3);
+  });
+
+  it('causes one warning if it can end a lock early', async () => {
+    const locks = fakeLockService();
+    for (const left of [750, 900]) await locks.withLock('k', { maxHold: left, wait: left / 10 }, () => undefined);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('withLock(): maxHold is 750, without a unit')]]);
   });
 });

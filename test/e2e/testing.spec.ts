@@ -297,7 +297,7 @@ describe('one application for all tests', () => {
 
   const archive = testLocks();
   const { store, ...options } = locks.options;
-  const records = { default: memoryRecords(), archive: memoryRecords() };
+  const records = { default: memoryRecords({ singleProcess: true }), archive: memoryRecords({ singleProcess: true }) };
   const imports = [
     LockModule.forRoot({ ...options, stores: { default: store, archive: archive.options.store } }),
     IdempotencyModule.forRoot({ ...idempotency, records }),

@@ -77,7 +77,9 @@ const LOCK_RULES = {
 };
 const RUN_JOB_RULES = {
   ...CLAIM_RULES,
-  ...LOCK_RULES,
+  // The lock validates these before the tick is claimed.
+  ttl: (value) => value as Duration | undefined,
+  maxHold: (value) => value as Duration | undefined,
   tick: readTick,
   store: JOB_RULES.store,
   withoutOverlapping: rules.withDefault(false, rules.bool),
@@ -93,15 +95,14 @@ export function readJobCall(givenKey: string, given: unknown): { job: JobSetting
   const callSite = 'runJob()';
   const key = checkKey(givenKey, callSite);
   const options = readOptions({ callSite, example: '{ tick: cronJob }', isCall: true }, RUN_JOB_RULES, given);
-  const { tick, store, template } = options;
-  const { ttl, maxHold } = given as RunJobOptions;
+  const { tick, store, template, ttl, maxHold } = options;
   if (!options.withoutOverlapping && (ttl ?? maxHold) !== undefined) {
     throw optionError(
       callSite,
       'ttl and maxHold apply to the lock of a run. Set withoutOverlapping: true, or remove them',
     );
   }
-  const withoutOverlapping = options.withoutOverlapping ? { ttl, maxHold } : undefined;
+  const withoutOverlapping = options.withoutOverlapping ? options : undefined;
   return { job: { name: callSite, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
 }
 

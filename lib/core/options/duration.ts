@@ -1,7 +1,7 @@
 import ms from 'ms';
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
-import { warnOfUnit } from './units.js';
+import { givesWay, warnOfUnit } from './units.js';
 
 /**
  * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
@@ -44,6 +44,16 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
     `${callSite}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
       `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a string such as '500ms', '30s' or '5m'.`,
   );
+}
+
+/**
+ * Parses the `retain` of a function that has no module, into whole milliseconds.
+ *
+ * @param fallback its default, in ms
+ */
+export function parseRetain(value: unknown, fallback: number, callSite: string): number {
+  if (value === undefined || givesWay('retain', value, fallback, callSite)) return fallback;
+  return Math.ceil(parseDuration(value, { min: 1 }, 'retain', callSite));
 }
 
 function toMilliseconds(value: unknown): number | undefined {

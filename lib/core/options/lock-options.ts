@@ -5,7 +5,7 @@ import type { Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';
-import { isUnclearLease } from './units.js';
+import { givesWay } from './units.js';
 
 /**
  * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
@@ -149,6 +149,9 @@ export interface ResolvedLockOptions {
   readonly enabled: boolean;
 }
 
+/** The lease time, unless the store needs a longer one. */
+export const DEFAULT_TTL_MS = 30_000;
+
 export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   mode: EXCLUSIVE,
   permits: undefined,
@@ -239,7 +242,7 @@ export function resolveOptions(
   const checked: Record<string, unknown> = {};
   const renews = given.renew ?? base.renew;
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || (renews && isUnclearLease(name, value))) continue;
+    if (value === undefined || (renews && givesWay(name, value, base.ttl ?? DEFAULT_TTL_MS, callSite))) continue;
     checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
   }
   if (checked['permits'] !== undefined) {

@@ -1,7 +1,7 @@
 import { showKind, withoutSecrets } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
-import { isUnclearLease, requireUnits } from './units.js';
+import { requireUnits } from './units.js';
 
 /** Constraints on an options object as a whole, and the context for its error messages. */
 interface OptionsShape {
@@ -42,11 +42,7 @@ export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, opti
       if (given[name] !== undefined) throw optionError(callSite, `${name} is for ${address}. ${instead}`);
     }
   }
-  if (shape.isCall) {
-    const clear = Object.entries(given).filter(([name, value]) => !isUnclearLease(name, value));
-    return applyRules(rules, Object.fromEntries(clear), callSite);
-  }
-  requireUnits(given, callSite);
+  if (!shape.isCall) requireUnits(given, callSite);
   return applyRules(rules, given, callSite);
 }
 

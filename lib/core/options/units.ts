@@ -10,7 +10,6 @@ const PROTECTIVE = new Set([
 ]);
 /** The durations for which a few hundred milliseconds are usual. */
 const TIMEOUTS = new Set(['wait', 'commandTimeout', 'connectTimeout']);
-const HALF_HOUR_IN_SECONDS = 1_800;
 
 /** The options that a warning has named, each with its call site. */
 const reported = new Set<string>();
@@ -26,7 +25,9 @@ function mayBeSeconds(name: string, value: unknown): boolean {
   const limit = PROTECTIVE.has(name) ? 1_000 : TIMEOUTS.has(name) ? 100 : undefined;
   if (limit === undefined) return false;
   const number = bareNumber(value);
-  return number < limit || (number % HALF_HOUR_IN_SECONDS === 0 && number % 1_000 !== 0);
+  const isHalfHours = number % 1_800 === 0 && number % 1_000 !== 0;
+  const isDays = number % 86_400 === 0 && number % 60_000 !== 0;
+  return number < limit || isHalfHours || isDays;
 }
 
 function unitAdvice(name: string, value: unknown, callSite: string): string {
@@ -47,17 +48,22 @@ export function requireUnits(given: Given, callSite: string): void {
   }
 }
 
-/**
- * Whether the option of one call is the time of a renewed lease, and gives way to its default. The value may have been
- * computed, so refusing it would fail calls at random. A longer lease only frees the key later after a crash.
- */
-export function isUnclearLease(name: string, value: unknown): boolean {
-  return (name === 'ttl' || name === 'lockTtl') && mayBeSeconds(name, value);
-}
-
-/** Warns once of a duration of one call that counts as milliseconds, where neither reading is safe for every caller. */
+/** Warns once of an unclear duration of one call. It may have been computed, so a refusal would fail calls at random. */
 export function warnOfUnit(name: string, value: unknown, callSite: string): void {
   if (!PROTECTIVE.has(name) || !mayBeSeconds(name, value) || reported.has(callSite + name)) return;
   reported.add(callSite + name);
-  process.emitWarning(`${unitAdvice(name, value, callSite)} As it is, it counts as milliseconds.`);
+  process.emitWarning(unitAdvice(name, value, callSite));
+}
+
+/**
+ * Whether an unclear duration of one call gives way to a longer default. That is safe for a renewed lease, which then
+ * only frees its key later after a crash. A longer `retain` can be noticed, so it must also look like whole minutes.
+ *
+ * @param fallback the default, in ms
+ */
+export function givesWay(name: string, value: unknown, fallback: number, callSite: string): boolean {
+  const isCandidate = name === 'ttl' || name === 'lockTtl' || (name === 'retain' && bareNumber(value) % 60 === 0);
+  if (!isCandidate || !mayBeSeconds(name, value) || Number(value) >= fallback) return false;
+  warnOfUnit(name, value, callSite);
+  return true;
 }

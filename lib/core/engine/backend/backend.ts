@@ -2,11 +2,9 @@ import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { throttledLog } from '../../../utils/throttled-log.js';
 import type { LockStore, StoreGuarantees } from '../../contract/index.js';
 import { detailOf, LockOptionsError } from '../../errors/index.js';
-import type { ResolvedLockOptions } from '../../options/index.js';
+import { DEFAULT_TTL_MS, type ResolvedLockOptions } from '../../options/index.js';
 import type { LockEventHub } from '../reporting/lock-events.js';
 import { NamedStore } from './named-store.js';
-
-const DEFAULT_TTL_MS = 30_000;
 
 /** A lock store of the engine. Reports its opening and its warnings as events. */
 export class Backend extends NamedStore<LockStore> {
