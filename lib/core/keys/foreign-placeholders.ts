@@ -28,7 +28,7 @@ const IN_WORD = String.raw`(?<=[\p{L}\p{N}>])`;
  * - `sure` has no other meaning: `${id}`, `#{#id}`, `{{id}}`, `{ id }`, `{}`, `%s`, `%(id)s`, `$1` and `?`.
  * - `word` is usually text: `Orders#pay`, `Orders::pay`, `@acme/billing`.
  * - `tag` is a placeholder or a tag, such as a Redis hash tag: `{id}` and `[id]`.
- * - `marked` is a placeholder or a label: `#id`, `$id`, `/:id` and `%id%`.
+ * - `marked` is rarely anything but a placeholder: `#id`, `$id`, `/:id` and `%id%`.
  */
 const SPELLINGS = new RegExp(
   [
@@ -70,9 +70,8 @@ export function refuseForeignPlaceholders(template: string, context: KeyContext)
     if (sure !== undefined || NAMES_A_VALUE.test(path) || isParameter(path) || isParameter(camelCase(path)))
       refuse(text);
     const rest = template.slice(index + text.length);
-    const leadsKey = index === 0 && rest !== '';
-    const isTag = NameTemplate.dependsOnCall(rest) || (tag !== undefined && (leadsKey || context.allowsTag(rest)));
-    if (word === undefined && !isTag) refuse(text);
+    const standsLikeTag = (index === 0 && rest !== '') || NameTemplate.dependsOnCall(rest) || context.allowsTag(rest);
+    if (word === undefined && !(tag !== undefined && standsLikeTag)) refuse(text);
   }
   if (!template.includes('<')) for (const [text] of template.matchAll(BARE_NAMES)) if (isParameter(text)) refuse(text);
 }
