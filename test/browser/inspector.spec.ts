@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jes
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { Page } from 'playwright-core';
-import { LockService } from '../../lib/index.js';
+import { LockService, type Lock } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { barriersOf, TestBrowser } from './browser.js';
 import { InspectedApp, Shop } from './inspected-app.js';
@@ -18,6 +18,8 @@ describe.each([
   let browser: TestBrowser;
   let inspected: InspectedApp;
   let locks: LockService;
+  /** A lock expires once it has been garbage-collected. */
+  const held: Lock[] = [];
 
   beforeAll(async () => {
     browser = await TestBrowser.start();
@@ -38,13 +40,13 @@ describe.each([
     const [second, third] = [inspected.instance('shop-2'), inspected.instance('shop-3')];
     const shop = inspected.app.get(Shop);
     await shop.exportAll();
-    await second.acquire('settlement');
-    for (const id of [3107, 3111, 3112]) await third.acquire(`order:${id}`);
-    for (const id of [3109, 3115]) await second.acquire(`order:${id}`);
-    await locks.acquire('order:3116', { template: 'order:<orderId>' });
-    for (const each of [locks, second, third]) await each.acquire('catalogue', { mode: 'shared' });
-    for (const each of [second, third]) await each.acquire('report', { permits: 3 });
-    await second.acquire('account:7');
+    held.push(await second.acquire('settlement'));
+    for (const id of [3107, 3111, 3112]) held.push(await third.acquire(`order:${id}`));
+    for (const id of [3109, 3115]) held.push(await second.acquire(`order:${id}`));
+    held.push(await locks.acquire('order:3116', { template: 'order:<orderId>' }));
+    for (const each of [locks, second, third]) held.push(await each.acquire('catalogue', { mode: 'shared' }));
+    for (const each of [second, third]) held.push(await each.acquire('report', { permits: 3 }));
+    held.push(await second.acquire('account:7'));
     for (const each of [third, locks]) void each.acquire('account:7', { wait: Infinity }).catch(() => undefined);
     for (let i = 0; i < 6; i += 1) await shop.transfer(7, 9).catch(() => undefined);
     for (let i = 0; i < 40; i += 1) await shop.pay(i);
@@ -74,7 +76,7 @@ describe.each([
 
   it('gives the waiting processes and the waiting calls of this instance their units', async () => {
     await start(true);
-    await inspected.instance('shop-2').acquire('account:7');
+    held.push(await inspected.instance('shop-2').acquire('account:7'));
     for (const each of [inspected.instance('shop-3'), locks, locks, locks])
       void each.acquire('account:7', { wait: Infinity }).catch(() => undefined);
     for (const options of [undefined, PHONE]) {
@@ -107,7 +109,8 @@ describe.each([
 
   it('names every holder before it releases permits', async () => {
     await start();
-    for (const name of ['shop-2', 'shop-3']) await inspected.instance(name).acquire('report', { permits: 3 });
+    for (const name of ['shop-2', 'shop-3'])
+      held.push(await inspected.instance(name).acquire('report', { permits: 3 }));
     const page = await browser.open(inspected.url);
     await rowOf(page, '2 of 3 permits').getByRole('button').click();
     expect(await page.getByRole('dialog').innerText()).toMatch(/shop-2, shop-3.*All 2 holders lose the lock/s);
