@@ -108,7 +108,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       throw optionError(
         callSite,
         'the method has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every instance would run each call. ' +
-          'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time. To turn a schedule off, keep @Cron(), with disabled: true',
+          'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time. To turn a job off, leave out both decorators, or pass disabled: true to @Cron()',
       );
     }
     // The scheduler itself warns that it ignores a request-scoped provider.

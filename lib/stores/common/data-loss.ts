@@ -50,7 +50,8 @@ export function checkRisks(
 ): readonly string[] {
   if (allowDataLoss) return [];
   if (risks.length > 0) refuseUnlessDevelopment(callSite, risks.join(' '), 'To accept the risk', 'allowDataLoss');
-  return risks;
+  // A schema of ConfigModule may have set it, without the user's knowledge.
+  return risks.map((risk) => `${risk} This is accepted only because NODE_ENV is ${process.env['NODE_ENV']}.`);
 }
 
 /**

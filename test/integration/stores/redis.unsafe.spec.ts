@@ -135,7 +135,7 @@ describe.each([['7', undefined], ...(hasServer('redis6') ? [['6.0', findRedis6()
     await ask(replica.port, 'REPLICAOF', 'NO', 'ONE');
     await until(() => has(primary, 'connected_slaves:0'));
     for (const server of [primary, replica]) {
-      const warned = [expect.stringContaining('has lost its replica')];
+      const warned = [expect.stringContaining('no replica any more')];
       expect(await warningsOf(redisRecords({ url: server.url, commandTimeout }))).toEqual(warned);
       await ask(server.port, 'CONFIG', 'SET', 'repl-backlog-ttl', '1');
       await until(() => has(server, 'repl_backlog_active:0'));

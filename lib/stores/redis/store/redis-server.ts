@@ -21,7 +21,7 @@ const SNAPSHOTS_ONLY = {
 };
 
 const LOST_REPLICA = {
-  setting: 'lost its replica, and has no append-only file',
+  setting: 'no append-only file, and no replica any more',
   fix: `Restore the replica, or follow ${section('Turning on appendonly', 'guides/production.md')}`,
 };
 
