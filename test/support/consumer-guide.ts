@@ -99,7 +99,7 @@ export class ConsumerGuide {
 
   appModule(...imports: (Type | DynamicModule)[]): DynamicModule {
     const server = { url: this.redis.url, commandTimeout: 20_000 };
-    const { wait, shutdownTimeout } = this;
+    const [wait, shutdownTimeout] = [`${this.wait}ms`, `${this.shutdownTimeout}ms`];
     return {
       module: class AppModule {},
       imports: [

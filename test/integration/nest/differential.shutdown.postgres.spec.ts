@@ -40,7 +40,7 @@ beforeAll(async () => {
 afterAll(() => server.stop());
 
 /** Starts the application. Without decorators, it contains nothing of the package. */
-async function start(decorators: MethodDecorator[], shutdownTimeout = 30_000) {
+async function start(decorators: MethodDecorator[], shutdownTimeout = '30s') {
   const Decorated: MethodDecorator = (target, name, descriptor) =>
     Reflect.decorate(decorators, target, name, descriptor);
   const closing = new Gate();
@@ -172,7 +172,7 @@ describe('a shutdown while another process holds the key', () => {
   });
 
   it('logs each event that it drops after shutdownTimeout', async () => {
-    const { close, log, document, emit } = await start([lock()], 100);
+    const { close, log, document, emit } = await start([lock()], '100ms');
     await holdElsewhere(document);
     await emit();
     await close();
