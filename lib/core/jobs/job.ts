@@ -75,11 +75,12 @@ const LOCK_RULES = {
   ttl: rules.optional(rules.duration({ min: 10 })),
   maxHold: rules.optional(rules.duration({ min: 1, infinite: true })),
 };
+/** The lock validates it, before the tick is claimed. */
+const LOCK_DURATION = rules.must<Duration | undefined>('a duration', () => undefined);
 const RUN_JOB_RULES = {
   ...CLAIM_RULES,
-  // The lock validates these before the tick is claimed.
-  ttl: (value) => value as Duration | undefined,
-  maxHold: (value) => value as Duration | undefined,
+  ttl: LOCK_DURATION,
+  maxHold: LOCK_DURATION,
   tick: readTick,
   store: JOB_RULES.store,
   withoutOverlapping: rules.withDefault(false, rules.bool),

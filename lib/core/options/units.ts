@@ -48,7 +48,7 @@ export function requireUnits(given: Given, callSite: string): void {
   }
 }
 
-/** Warns once of an unclear duration of one call. It may have been computed, so a refusal would fail calls at random. */
+/** Warns once of an unclear duration of one call. It may be computed, so a refusal would fail calls at random. */
 export function warnOfUnit(name: string, value: unknown, callSite: string): void {
   if (!PROTECTIVE.has(name) || !mayBeSeconds(name, value) || reported.has(callSite + name)) return;
   reported.add(callSite + name);
