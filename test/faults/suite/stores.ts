@@ -52,7 +52,8 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
     case 'mongodb':
       return mongodbStore({ url: config.url });
     case 'etcd':
-      return etcdStore({ hosts: config.urls });
+      // Debian's version is refused otherwise.
+      return etcdStore({ hosts: config.urls, allowDataLoss: true });
     case 'zookeeper':
       return zookeeperStore({
         connectionString: config.urls.join(','),
@@ -69,7 +70,7 @@ export async function createRecords(config: StoreConfig): Promise<RecordStore | 
     case 'redis':
     case 'sentinel':
     case 'cluster':
-      return redisRecords(await redisSource(config));
+      return redisRecords({ ...(await redisSource(config)), allowDataLoss: true });
     case 'postgres':
       return postgresRecords({ connection: config.url });
     case 'mysql':

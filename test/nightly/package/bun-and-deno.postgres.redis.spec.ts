@@ -56,7 +56,7 @@ function compile(file: string, code: string): void {
 }
 
 beforeAll(async () => {
-  [redis, postgres] = await Promise.all([RedisServer.start(), PostgresServer.start()]);
+  [redis, postgres] = await Promise.all([RedisServer.start({ persist: true }), PostgresServer.start()]);
   const binaries = RUNTIMES.map(
     ({ name, source, version }) => `${name.toLowerCase()}-${version}@npm:${source}@${version}`,
   );
