@@ -4,7 +4,7 @@ import { importLibrary } from '../support/import-library.mjs';
 import { redlockUrls, sqliteDriver, zookeeperAddress } from './connections.mjs';
 
 const STORE_OPTIONS = {
-  memory: () => undefined,
+  memory: () => ({ singleProcess: true }),
   redis: ({ redisUrl }) => ({ url: redisUrl, prefix: 'bench' }),
   redlock: (context) => ({ urls: redlockUrls(context), prefix: 'bench' }),
   postgres: ({ postgresUrl }) => ({ connection: postgresUrl }),
