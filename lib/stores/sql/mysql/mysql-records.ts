@@ -8,17 +8,7 @@ import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlServer } from './mysql-server.js';
 
 /** The options of {@link mysqlRecords}. */
-export type MysqlRecordsOptions = Pick<
-  MysqlStoreOptions,
-  | 'pool'
-  | 'connection'
-  | 'table'
-  | 'createTable'
-  | 'commandTimeout'
-  | 'connectTimeout'
-  | 'maxConnections'
-  | 'allowDataLoss'
->;
+export type MysqlRecordsOptions = Omit<MysqlStoreOptions, 'pollInterval'>;
 
 const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
 /** What an acquisition has found, as its insert id. An insert of a new row leaves that at 0. */

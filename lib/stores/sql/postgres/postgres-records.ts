@@ -8,18 +8,7 @@ import { readPostgresOptions, type PostgresStoreOptions } from './postgres-optio
 import { postgresServer } from './postgres-server.js';
 
 /** The options of {@link postgresRecords}. */
-export type PostgresRecordsOptions = Pick<
-  PostgresStoreOptions,
-  | 'pool'
-  | 'connection'
-  | 'schema'
-  | 'table'
-  | 'createTable'
-  | 'commandTimeout'
-  | 'connectTimeout'
-  | 'maxConnections'
-  | 'allowDataLoss'
->;
+export type PostgresRecordsOptions = Omit<PostgresStoreOptions, 'pollInterval' | 'keepAlive'>;
 
 const NOW = 'clock_timestamp()';
 const LATER = `${NOW} + @ttl::float8 * interval '1 millisecond'`;
