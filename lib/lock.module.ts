@@ -92,19 +92,19 @@ async function start(
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
-  if (!options.independent && options.defaults.enabled) {
-    const named = (store: string): AnyNamedStore => runtime.backend({ store }, 'LockModule');
-    ref.sharedStores = new Map([...options.stores.keys()].map((name) => [name, named(name)])).set(
-      'default',
-      named(options.defaults.store),
-    );
-  }
+  if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);
   shutdown.join({
     module: 'LockModule',
     begin: () => runtime.engine.beginShutdown(options.shutdownTimeout),
     close: () => closeRuntime(runtime, logger, 'LockModule').finally(() => ref.close()),
   });
   return runtime;
+}
+
+/** The default store is also listed as `default`, because modules can give it different names. */
+function storesByName({ engine, defaults }: LockRuntime): Map<string, AnyNamedStore> {
+  const stores = new Map(engine.stores.map(({ name }) => [name, engine.backend(name, 'LockModule')]));
+  return stores.set('default', engine.backend(defaults.store, 'LockModule'));
 }
 
 /**

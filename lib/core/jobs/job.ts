@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { section } from '../../utils/pages.js';
 import { checkKey, checkText, declaredName, NameTemplate } from '../keys/index.js';
-import { optionError, readOptions, rules, type Duration, type RulesFor } from '../options/index.js';
+import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../options/index.js';
 import type { CronJobLike } from './cron-internals.js';
 import { cronTick, tickAt, type Tick } from './tick.js';
 
@@ -193,11 +193,14 @@ export class Job {
     if (this[kind] !== undefined) throw optionError(callSite, 'the method has this decorator twice');
     const shape = { callSite, example: "{ key: 'nightly-export' }" };
     const options = typeof given === 'string' || typeof given === 'function' ? { key: given } : given;
-    const { key, store } =
-      kind === 'onOneInstance'
-        ? (this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options))
-        : readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options);
-    if (kind === 'withoutOverlapping') this.withoutOverlapping = { ...(options as WithoutOverlappingOptions) };
+    let common: Values<typeof JOB_RULES>;
+    if (kind === 'onOneInstance') {
+      common = this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options);
+    } else {
+      common = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options);
+      this.withoutOverlapping = { ...(options as WithoutOverlappingOptions) };
+    }
+    const { key, store } = common;
     const agreed = (name: string, here: string | undefined, there: string | undefined, advice: string) => {
       if (here === undefined || there === undefined || here === there) return here ?? there;
       const problem = `its ${name} is "${here}", but the other decorator of the method says "${there}"`;
