@@ -5,7 +5,7 @@ import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {
-  givesWay,
+  fallsBackToDefault,
   hasMethod,
   isObject,
   nested,
@@ -331,7 +331,7 @@ export function readCallOptions(
     name === 'retain' ? defaults.retain : (defaults.lockTtl ?? DEFAULT_LOCK_TTL_MS);
   const set = Object.entries(options).filter(
     ([name, value]: [string, unknown]) =>
-      value !== undefined && !(isCall && givesWay(name, value, fallbackOf(name), callSite)),
+      value !== undefined && !(isCall && fallsBackToDefault(name, value, fallbackOf(name), callSite)),
   );
   const read = readOptions(shape, CALL_RULES, Object.fromEntries(set));
   return { ...defaults, ...Object.fromEntries(set.map(([name]) => [name, read[name as keyof CallSettings]])) };

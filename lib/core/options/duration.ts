@@ -1,7 +1,7 @@
 import ms from 'ms';
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
-import { givesWay, warnOfUnit } from './units.js';
+import { fallsBackToDefault, warnOfUnit } from './units.js';
 
 /**
  * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
@@ -52,7 +52,7 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
  * @param fallback its default, in ms
  */
 export function parseRetain(value: unknown, fallback: number, callSite: string): number {
-  if (value === undefined || givesWay('retain', value, fallback, callSite)) return fallback;
+  if (value === undefined || fallsBackToDefault('retain', value, fallback, callSite)) return fallback;
   return Math.ceil(parseDuration(value, { min: 1 }, 'retain', callSite));
 }
 

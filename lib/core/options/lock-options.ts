@@ -5,7 +5,7 @@ import type { Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';
-import { givesWay } from './units.js';
+import { fallsBackToDefault } from './units.js';
 
 /**
  * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
@@ -242,7 +242,8 @@ export function resolveOptions(
   const checked: Record<string, unknown> = {};
   const renews = given.renew ?? base.renew;
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || (renews && givesWay(name, value, base.ttl ?? DEFAULT_TTL_MS, callSite))) continue;
+    if (value === undefined || (renews && fallsBackToDefault(name, value, base.ttl ?? DEFAULT_TTL_MS, callSite)))
+      continue;
     checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
   }
   if (checked['permits'] !== undefined) {

@@ -1,10 +1,11 @@
 // A number without a unit means milliseconds, but other libraries take seconds.
 import { LockOptionsError } from '../errors/index.js';
 
-type Given = Readonly<Record<string, unknown>>;
-
-/** The durations that end a lock, a record or a call's grace too early if they were meant as seconds. */
-const PROTECTIVE = new Set([
+/**
+ * The durations that end a lock, a record or a wait for work too early if they were meant as seconds. `duration` is the
+ * argument of `extend()`.
+ */
+const LIFETIMES = new Set([
   ...['ttl', 'lockTtl', 'sessionTimeout', 'maxHold', 'minHold', 'retain', 'duration'],
   ...['maxClockSkew', 'maxDelay', 'startupTimeout', 'shutdownTimeout'],
 ]);
@@ -22,7 +23,7 @@ function bareNumber(value: unknown): number {
 
 /** Whether a value may be meant as seconds: it is very short, or it is round only as seconds, like 3600 and 86400. */
 function mayBeSeconds(name: string, value: unknown): boolean {
-  const limit = PROTECTIVE.has(name) ? 1_000 : TIMEOUTS.has(name) ? 100 : undefined;
+  const limit = LIFETIMES.has(name) ? 1_000 : TIMEOUTS.has(name) ? 100 : undefined;
   if (limit === undefined) return false;
   const number = bareNumber(value);
   const isHalfHours = number % 1_800 === 0 && number % 1_000 !== 0;
@@ -41,7 +42,7 @@ function unitAdvice(name: string, value: unknown, callSite: string): string {
  *
  * @throws LockOptionsError if a duration needs a unit
  */
-export function requireUnits(given: Given, callSite: string): void {
+export function requireUnits(given: object, callSite: string): void {
   for (const [name, value] of Object.entries(given)) {
     if (name === 'retain' ? bareNumber(value) > 0 : mayBeSeconds(name, value))
       throw new LockOptionsError(unitAdvice(name, value, callSite));
@@ -50,18 +51,20 @@ export function requireUnits(given: Given, callSite: string): void {
 
 /** Warns once of an unclear duration of one call. It may be computed, so a refusal would fail calls at random. */
 export function warnOfUnit(name: string, value: unknown, callSite: string): void {
-  if (!PROTECTIVE.has(name) || !mayBeSeconds(name, value) || reported.has(callSite + name)) return;
+  if (!LIFETIMES.has(name) || !mayBeSeconds(name, value) || reported.has(callSite + name)) return;
   reported.add(callSite + name);
   process.emitWarning(unitAdvice(name, value, callSite));
 }
 
 /**
- * Whether an unclear duration of one call gives way to a longer default. That is safe for a renewed lease, which then
- * only frees its key later after a crash. A longer `retain` can be noticed, so it must also look like whole minutes.
+ * Whether a duration of one call may be meant as seconds, and is replaced by its longer default. Warns once if so.
+ *
+ * A longer renewed lease only frees its key later after a crash. A longer `retain` also replays for longer, so it is
+ * replaced only if it is whole minutes as seconds.
  *
  * @param fallback the default, in ms
  */
-export function givesWay(name: string, value: unknown, fallback: number, callSite: string): boolean {
+export function fallsBackToDefault(name: string, value: unknown, fallback: number, callSite: string): boolean {
   const isCandidate = name === 'ttl' || name === 'lockTtl' || (name === 'retain' && bareNumber(value) % 60 === 0);
   if (!isCandidate || !mayBeSeconds(name, value) || Number(value) >= fallback) return false;
   warnOfUnit(name, value, callSite);

@@ -24,7 +24,7 @@ export const EFFECT_OF_LOSS = {
 
 /** A configuration under which a crash of the server loses recent writes. */
 export interface LossySetting {
-  /** What the server has, such as `synchronous_commit = off`. */
+  /** What the server has, such as `fsync = off`. */
   readonly setting: string;
   /** The change that prevents the loss, as a sentence without its full stop. */
   readonly fix: string;

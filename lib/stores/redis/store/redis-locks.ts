@@ -125,7 +125,7 @@ export class RedisLocks implements Releaser {
     const keys = [this.keys.lock(key), this.keys.fence(key)];
     const args = [from, owner, wholeMs(ttl), label];
     const hasWritten = (fence: bigint | undefined): boolean => fence !== undefined;
-    return this.#write({ script: transferScript, keys, args, ttl, hasWritten, isFinal: true });
+    return this.#write({ script: transferScript, keys, args, ttl, hasWritten, noRetry: true });
   }
 
   async inspect(key: string): Promise<StoreInspection | undefined> {

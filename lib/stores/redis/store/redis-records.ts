@@ -238,7 +238,7 @@ class RedisRecords implements RecordStore {
       },
       ttl,
       hasWritten: Boolean,
-      isFinal: true,
+      noRetry: true,
       inTurn: this.#turnsOf(this.#completions),
     });
   }

@@ -20,7 +20,7 @@ export interface Write<T> {
   readonly ttl: number;
   readonly hasWritten: (reply: T) => boolean;
   /** Whether it must not be repeated, because a repeat would find its own write, and report a failure. */
-  readonly isFinal?: boolean;
+  readonly noRetry?: boolean;
   /** Limits the scripts in flight. A call that waits for the replicas has left its turn. */
   readonly inTurn?: <R>(request: () => Promise<R>) => Promise<R>;
 }

@@ -52,7 +52,7 @@ export class ReplicaWaits implements Replicas {
       const primary = this.#primaryOf(key);
       await primary.node.refresh(key);
       // Without INFO, only WAIT shows whether there is a replica.
-      if (primary.hasReplica || primary.isBlind) await this.#confirm(primary, key);
+      if (primary.hasReplica || primary.isInfoRefused) await this.#confirm(primary, key);
     };
     try {
       await tryOnce().catch(tryOnce);
@@ -69,7 +69,7 @@ export class ReplicaWaits implements Replicas {
     const { script, keys, ttl, hasWritten, inTurn = atOnce } = write;
     const [key = ''] = keys;
     const waits = this.#isOn && ttl >= MIN_TTL_MS;
-    const counted = waits ? this.#primaryOf(key).countIfBlind(key) : undefined;
+    const counted = waits ? this.#primaryOf(key).probeWithoutInfo(key) : undefined;
     if (counted) await counted;
     const result = await inTurn(() => this.connection.run(script, keys, write.args, options));
     if (!waits || !hasWritten(result.reply)) return result;
@@ -81,9 +81,9 @@ export class ReplicaWaits implements Replicas {
     } catch (error) {
       if (!isReplica(error)) throw error;
       primary.node.expire();
-      if (write.isFinal) throw error;
+      if (write.noRetry) throw error;
       // The primary was demoted after the script. The repeat leads to its successor, as any request would.
-      return this.run({ ...write, isFinal: true }, options);
+      return this.run({ ...write, noRetry: true }, options);
     }
   }
 
@@ -91,7 +91,7 @@ export class ReplicaWaits implements Replicas {
     this.#lastWaitAt = systemClock.now();
     await primary.confirm(key);
     const refusal = primary.node.refusalOf('WAIT');
-    if (refusal && !primary.isBlind) this.#warnOfRefusal(refusal);
+    if (refusal && !primary.isInfoRefused) this.#warnOfRefusal(refusal);
   }
 
   #warnOfRefusal(error: unknown): void {
@@ -123,7 +123,7 @@ class Primary {
   #timeouts = 0;
   #pausedUntil = -Infinity;
   /** The offset that a replica must reach after a timeout. */
-  #owed = 0;
+  #catchUpOffset = 0;
   /** Without INFO: whether WAIT has shown a replica since the last timeout. */
   #hasSeenReplica = false;
   #nextCountAt = -Infinity;
@@ -137,7 +137,7 @@ class Primary {
   ) {}
 
   /** Whether the server refuses INFO. */
-  get isBlind(): boolean {
+  get isInfoRefused(): boolean {
     return this.node.replication.replicas === undefined;
   }
 
@@ -145,7 +145,7 @@ class Primary {
   get hasReplica(): boolean {
     const { replicas, offset } = this.node.replication;
     // The offset starts again when a node of a cluster restarts.
-    const keepsUp = replicas?.some((each) => each >= Math.min(this.#owed, offset)) ?? this.#hasSeenReplica;
+    const keepsUp = replicas?.some((each) => each >= Math.min(this.#catchUpOffset, offset)) ?? this.#hasSeenReplica;
     return keepsUp && systemClock.now() >= this.#pausedUntil;
   }
 
@@ -153,9 +153,9 @@ class Primary {
    * Looks for a replica without INFO, if that is due. `WAIT 0` never blocks. It counts the replicas that have the
    * connection's earlier writes, so it must precede the script. Never rejects.
    */
-  countIfBlind(key: string): Promise<void> | undefined {
+  probeWithoutInfo(key: string): Promise<void> | undefined {
     const { node, connection } = this;
-    if (this.#counting || !this.isBlind || this.#hasSeenReplica || node.refusalOf('WAIT')) return this.#counting;
+    if (this.#counting || !this.isInfoRefused || this.#hasSeenReplica || node.refusalOf('WAIT')) return this.#counting;
     if (systemClock.now() < this.#nextCountAt || !connection.readiness.isReady(key)) return undefined;
     this.#nextCountAt = systemClock.now() + COUNT_INTERVAL_MS;
     this.#counting = connection
@@ -231,6 +231,6 @@ class Primary {
     this.#hasSeenReplica = false;
     this.node.expire();
     await this.node.refresh(key);
-    this.#owed = this.node.replication.offset;
+    this.#catchUpOffset = this.node.replication.offset;
   }
 }
