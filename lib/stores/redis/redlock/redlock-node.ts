@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type RetryListener, type TransferRequest } from '../../../core/contract/index.js';
-import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { isRetryable, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { inChunks } from '../../../utils/in-chunks.js';
 import { checkRisks, type DataLossOptions } from '../../common/data-loss.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
@@ -74,13 +74,13 @@ export class NodeFailure extends Error {
 
   /** Whether a retry cannot succeed until the configuration changes. */
   get permanent(): boolean {
-    return (this.cause as { retryable?: boolean }).retryable === false;
+    return !isRetryable(this.cause);
   }
 }
 
 /** Whether a node has failed its start-up check because of how it is set up, and not because it is down. */
 export function isMisconfigured(problem: Error): boolean {
-  return problem instanceof WritableReplicaError || (problem as { retryable?: boolean }).retryable === false;
+  return problem instanceof WritableReplicaError || !isRetryable(problem);
 }
 
 /**
