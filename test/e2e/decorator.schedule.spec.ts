@@ -1,12 +1,20 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { Inject, Injectable, type Type } from '@nestjs/common';
+import { Inject, Injectable, UseInterceptors, type Provider } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { DistributedLock, LockService, type LockStore } from '../../lib/index.js';
+import {
+  DistributedLock,
+  LockInterceptor,
+  LockService,
+  OnOneInstance,
+  WithoutOverlapping,
+  type LockModuleOptions,
+  type LockStore,
+} from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { elapse, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import { Gauge, lockModule } from '../support/nest/application.js';
+import { Gauge, lockModule, stack } from '../support/nest/application.js';
 
 useVirtualTime();
 
@@ -16,9 +24,9 @@ const said: unknown[] = [];
 const say = (message: unknown) => void said.push(message);
 
 /** An application instance. Several instances on one store simulate several processes. */
-async function start(job: Type, store: LockStore): Promise<TestingModule> {
+async function start(job: Provider, store: LockStore, options?: LockModuleOptions): Promise<TestingModule> {
   const app = await Test.createTestingModule({
-    imports: [lockModule({ store }), ScheduleModule.forRoot()],
+    imports: [lockModule({ store, ...options }), ScheduleModule.forRoot()],
     providers: [job],
   })
     .setLogger({ log: () => undefined, warn: say, error: say })
@@ -72,13 +80,13 @@ describe('@nestjs/schedule', () => {
     @Injectable()
     class Job {
       @Inject(LockService) private readonly locks!: LockService;
-      @DistributedLock('once')
+      @DistributedLock(() => 'once')
       @Timeout(10)
       async once(): Promise<void> {
         keys.push(this.locks.current()?.key);
       }
       @Timeout(20)
-      @DistributedLock('taken', { wait: 0 })
+      @DistributedLock(() => 'taken', { wait: 0 })
       async refused(): Promise<void> {
         keys.push('never');
       }
@@ -89,5 +97,81 @@ describe('@nestjs/schedule', () => {
     await start(Job, store);
     await until(() => keys.length === 1 && said.length === 1);
     expect([keys, said]).toMatchObject([['once'], [{ code: 'LOCK_CONTENDED', key: 'taken' }]]);
+  });
+});
+
+describe('a scheduled method with a lock', () => {
+  const cron = () => Cron(CronExpression.EVERY_SECOND);
+  const lock = (options = {}) => DistributedLock('report', options);
+  const REFUSAL = /on Job\.run: the method is scheduled, .* add @OnOneInstance\('report:run'\)/;
+
+  function jobWith(...decorators: MethodDecorator[]) {
+    class Job {
+      readonly region = 'eu';
+
+      @stack(...decorators)
+      async run(): Promise<void> {}
+    }
+    return Job;
+  }
+
+  it.each<[string, MethodDecorator[], LockModuleOptions?]>([
+    ['@Cron', [cron(), lock()]],
+    ['@Interval', [Interval(1_000), lock()]],
+    ['@Timeout', [Timeout(1_000), lock()]],
+    ['the lock above the schedule', [lock(), cron()]],
+    ['no wait', [cron(), lock({ wait: 0 })]],
+    ['one permit', [cron(), lock({ permits: 1 })]],
+    ['two plain locks', [cron(), lock(), DistributedLock('ledger')]],
+    ['the interceptor', [cron(), UseInterceptors(LockInterceptor), lock()]],
+    ['a disabled schedule', [Cron(CronExpression.EVERY_SECOND, { disabled: true }), lock()]],
+    ['locking disabled', [cron(), lock()], { enabled: false }],
+    ["the module's minHold turned off", [cron(), lock({ minHold: 0 })], { minHold: '1s' }],
+  ])('is refused with %s', async (_, decorators, options = {}) => {
+    await expect(start(jobWith(...decorators), memoryStore(), options)).rejects.toThrow(REFUSAL);
+  });
+
+  it('is refused if it is inherited, or comes from a factory', async () => {
+    const Job = jobWith(cron(), lock());
+    for (const provider of [class extends Job {}, { provide: 'job', useFactory: () => new Job() }])
+      await expect(start(provider, memoryStore())).rejects.toThrow(REFUSAL);
+  });
+
+  it.each<[string, MethodDecorator[], LockModuleOptions?]>([
+    ['a property in the key', [cron(), DistributedLock('report:<this.region>')]],
+    ['a property in one of the keys', [cron(), DistributedLock(['ledger', 'report:<this.region>'])]],
+    ['a key function', [cron(), DistributedLock(() => 'report')]],
+    ['the template of a computed key', [cron(), DistributedLock(`cache:${process.pid}`, { template: 'cache:<pid>' })]],
+    ["'skip'", [cron(), lock({ onContended: 'skip' })]],
+    ["the module's 'skip'", [cron(), lock()], { onContended: 'skip' }],
+    ['minHold', [cron(), lock({ minHold: '1s' })]],
+    ["the module's minHold", [cron(), lock()], { minHold: '1s' }],
+    ['a shared lock', [cron(), lock({ mode: 'shared' })]],
+    ['permits', [cron(), lock({ permits: 2 })]],
+    ['an inner lock that skips', [cron(), lock(), DistributedLock('ledger', { onContended: 'skip' })]],
+    ['@OnOneInstance()', [cron(), OnOneInstance('job'), lock()]],
+    ['@WithoutOverlapping()', [cron(), WithoutOverlapping('job'), lock()]],
+  ])('starts without a warning with %s', async (_, decorators, options = {}) => {
+    await start(jobWith(...decorators), memoryStore(), options);
+    expect(said).toEqual([]);
+  });
+
+  it('runs on every instance in turn once the lock is on a method of its own', async () => {
+    const gauge = new Gauge();
+    class Job {
+      @Timeout(10)
+      async run(): Promise<void> {
+        await this.refresh();
+      }
+
+      @DistributedLock('report')
+      async refresh(): Promise<void> {
+        await gauge.run(50);
+      }
+    }
+    const store = memoryStore();
+    await Promise.all([start(Job, store), start(Job, store), start(Job, store)]);
+    await elapse(1_000);
+    expect([gauge.runs, gauge.most, said]).toEqual([3, 1, []]);
   });
 });

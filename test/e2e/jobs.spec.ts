@@ -876,31 +876,6 @@ describe('at start-up', () => {
     await elapse(MINUTE);
     expect(runs).toEqual(['export']);
   });
-
-  it('a plain lock on a scheduled method causes a warning', async () => {
-    @Injectable()
-    class Trap {
-      @Cron('0 3 * * *')
-      @DistributedLock('nightly')
-      async run(): Promise<void> {}
-
-      @Cron('0 3 * * *')
-      @DistributedLock('minute', { wait: 0, minHold: '30s', onContended: 'skip' })
-      async right(): Promise<void> {}
-    }
-    const logger = { ...silent, warn: jest.fn() };
-    const store = memoryStore();
-    Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } });
-    const module = Test.createTestingModule({ imports: [LockModule.forRoot({ store })], providers: [Trap] });
-    const app = await module.setLogger(logger).compile();
-    apps.push(app);
-    await app.init();
-    const lines = logger.warn.mock.calls.map(([line]) => String(line)).filter((line) => line.includes('scheduled'));
-    expect(lines).toHaveLength(1);
-    expect(lines[0]).toMatch(
-      /'nightly'.* on Trap\.run is scheduled: each instance waits .* add @OnOneInstance\('nightly:run'\)/,
-    );
-  });
 });
 
 describe.each<[string, (name?: string) => MethodDecorator, (registry: SchedulerRegistry) => string[]]>([

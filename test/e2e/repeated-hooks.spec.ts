@@ -5,9 +5,9 @@ import { Injectable } from '@nestjs/common';
 import { Interval } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
-import { DistributedLock, LeaderElection, LockService, OnOneInstance, type Lock } from '../../lib/index.js';
+import { LeaderElection, LockService, OnOneInstance, type Lock } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
+import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { elapse } from '../support/time.js';
@@ -26,21 +26,16 @@ class Worker {
     return id;
   }
 
-  // Each of these two causes a warning at start-up: there is no ScheduleModule, and no claim.
+  // This causes a warning at start-up, because there is no ScheduleModule.
   @Interval(60_000)
   @OnOneInstance('claimed')
   async claimed(): Promise<void> {}
-
-  @Interval(60_000)
-  @DistributedLock('scheduled')
-  async scheduled(): Promise<void> {}
 }
 
 it('runs each step of the start-up once if Nest repeats its hooks', async () => {
   const log = new ErrorLog();
-  const store = memoryStore();
   const imports = [
-    lockModule({ store: Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } }) }),
+    lockModule(),
     IdempotencyModule.forRoot({ records: memoryRecords() }),
     LockInspectorModule.forRoot({ guard: { canActivate: () => true } }),
   ];
@@ -52,7 +47,7 @@ it('runs each step of the start-up once if Nest repeats its hooks', async () => 
   const locks = module.get(LockService);
   const listen = jest.spyOn(locks, 'on');
   const warnings = [...log.warnings];
-  expect(warnings).toHaveLength(2);
+  expect(warnings).toHaveLength(1);
 
   await module.createNestApplication({ logger: log }).init();
 

@@ -1,6 +1,7 @@
-import { Inject, Injectable, Logger, type OnModuleInit } from '@nestjs/common';
+import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import type { ResolvedLockOptions } from '../../core/options/index.js';
+import { EXCLUSIVE } from '../../core/contract/index.js';
+import { optionError, type ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { Shutdown } from '../lifecycle.module.js';
@@ -11,8 +12,6 @@ import { RunOnce } from '../run-once.js';
 import { LockRuntimeRef } from '../runtime-ref.js';
 import { decoratedClasses, type DecoratedClass } from './decorated-classes.js';
 import { requireSharedStores } from './shared-stores.js';
-
-const logger = new Logger('LockModule');
 
 /**
  * Validates decorated methods at start-up against the module's configuration, which is unknown when a class is defined.
@@ -28,7 +27,8 @@ export class LockExplorer implements OnModuleInit {
 
   /**
    * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
-   *   with the module's defaults, or if another `LockModule` has different stores
+   *   with the module's defaults, if every instance would run its schedule by accident, or if another `LockModule` has
+   *   different stores
    */
   @RunOnce()
   async onModuleInit(): Promise<void> {
@@ -48,36 +48,41 @@ export class LockExplorer implements OnModuleInit {
         refuseContractHandler(type.prototype, name, method, `The job ${job.name}`);
         this.runtime.jobs.check(job);
       }
-      for (const lock of locksOf(method)) {
-        const { options, callSite } = lock;
-        refuseGrpcStream(method, callSite);
-        const resolved = this.runtime.resolve(options, callSite);
-        const backend = this.runtime.backendFor(resolved, callSite);
-        const warning = jobs.length === 0 ? scheduledLockWarning(name, method, lock, resolved) : undefined;
-        // A process-local store has no other instances that could repeat the job.
-        if (warning !== undefined && !['thread', 'process'].includes(backend.store.guarantees.reach))
-          logger.warn(warning);
-      }
+      const locks = locksOf(method).map((lock) => {
+        refuseGrpcStream(method, lock.callSite);
+        const resolved = this.runtime.resolve(lock.options, lock.callSite);
+        this.runtime.backendFor(resolved, lock.callSite);
+        return { ...lock, resolved };
+      });
+      if (jobs.length === 0 && isScheduled(method)) refusePlainLocks(name, locks);
     }
   }
 }
 
-/** Returns a warning if a scheduled method has a plain lock that lets it run more than once per tick. */
-function scheduledLockWarning(
-  name: string,
-  method: object,
-  { callSite, options }: LockMetadata,
-  { wait, minHold }: ResolvedLockOptions,
-): string | undefined {
-  if (!isScheduled(method) || minHold > 0) return undefined;
-  const why =
-    wait > 0
-      ? 'each instance waits for its turn, then runs the job again'
-      : 'instances that start late run the job again';
-  // The default key, Class.method, can be that of another application's job. The lock's key alone can be shared too.
-  const key = [options.template ?? 'my-app', name].flat().join(':');
-  return (
-    `${callSite} is scheduled: ${why}. For one run per tick, add @OnOneInstance('${key}') above the lock, and keep the lock, so that runs do not overlap. ` +
-    "No other job on the store may have that key, in any application. If the lock's key differs between instances, the job's key must too, as with <this.region>."
+interface ResolvedLock extends LockMetadata {
+  readonly resolved: ResolvedLockOptions;
+}
+
+/**
+ * Refuses a scheduled method whose locks only make the instances run each tick in turn. The store, `enabled` and
+ * `disabled` do not count: they differ between environments, and a test must refuse what production would.
+ */
+function refusePlainLocks(name: string, locks: readonly ResolvedLock[]): void {
+  const outermost = locks.at(-1);
+  if (outermost === undefined || locks.some(expectsEveryInstance)) return;
+  // Another application's job can have the same class and method, and another job the same lock.
+  const key = [outermost.options.template, name].flat().join(':');
+  throw optionError(
+    outermost.callSite,
+    'the method is scheduled, so every instance would run each tick, one after the other. ' +
+      `For one run per tick, add @OnOneInstance('${key}') above the lock, and keep the lock, so that runs do not overlap. ` +
+      'No other job on the store may have that key, in any application. ' +
+      "If every instance must run the job, or the lock's key differs between instances, move the lock and the body to a new method instead, and await that from the scheduled one",
   );
+}
+
+/** Whether a lock shows that its author knows of the calls on other instances. A key function has no template. */
+function expectsEveryInstance({ options: { template }, resolved }: ResolvedLock): boolean {
+  const keyCanDiffer = template === undefined || [template].flat().some((each) => each.includes('<'));
+  return keyCanDiffer || resolved.onContended === 'skip' || resolved.minHold > 0 || resolved.mode !== EXCLUSIVE;
 }

@@ -469,13 +469,12 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
       print(await cliOutput('jobs', '--url', redis.url));
     },
   ],
-  // The warning is only for stores that other processes can reach.
-  [/is scheduled/, () => startOnRedis({}, { providers: [invoiceJobs([NIGHTLY, DistributedLock('report')])] })],
+  [/is scheduled/, async () => print(await failureOf(startJob([NIGHTLY, DistributedLock('report')])))],
   [/time zone of this process/, () => startJob([Cron('0 3 * * *'), OnOneInstance('nightly-export')])],
   [
     /\[Scheduler\] LockContendedError/,
     async () => {
-      (await startJob([NIGHTLY, DistributedLock('report', { wait: '2s' })])).store.contend('report', HOLDER);
+      (await startJob([NIGHTLY, DistributedLock(() => 'report', { wait: '2s' })])).store.contend('report', HOLDER);
       await passTick();
     },
   ],

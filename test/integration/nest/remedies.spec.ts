@@ -117,16 +117,10 @@ describe('on three instances', () => {
 
   const EVERY_SECOND = '* * * * * *';
 
-  /** The warning is only for a store that other instances can reach. */
-  function networkStore() {
-    const store = memoryStore();
-    return Object.assign(store, { guarantees: { ...store.guarantees, reach: 'network' } });
-  }
+  /** Returns the decorator that the refusal of a scheduled lock shows. */
+  const advisedIn = (message: string) => OnOneInstance(/add @OnOneInstance\('(.+?)'\)/.exec(message)![1]!);
 
-  /** Returns the decorator that the warning of a scheduled lock shows. */
-  const advisedIn = (warning = '') => OnOneInstance(/add @OnOneInstance\((?:'(.+?)')?\)/.exec(warning)![1]);
-
-  async function startInstances(providers: ModuleMetadata['providers'] = [], store = networkStore()) {
+  async function startInstances(providers: ModuleMetadata['providers'] = [], store = memoryStore()) {
     const instances = [];
     for (let count = 0; count < 3; count += 1)
       instances.push(await start({ imports: [ScheduleModule.forRoot()], providers }, store));
@@ -144,11 +138,10 @@ describe('on three instances', () => {
       return Mails;
     };
     const lock = DistributedLock('mails');
-    const warned = await startInstances([jobWith([lock], async () => undefined)]);
-    const [warning] = warned[0]!.log.warnings;
+    const message = await messageOf(() => startInstances([jobWith([lock], async () => undefined)]));
 
     const gauge = new Gauge();
-    const decorators = /keep the lock/.test(warning!) ? [advisedIn(warning), lock] : [advisedIn(warning)];
+    const decorators = /keep the lock/.test(message) ? [advisedIn(message), lock] : [advisedIn(message)];
     // The first run outlasts two ticks.
     const body = () => gauge.run(gauge.runs === 0 ? 2_500 : 10);
     await elapse(1_500 - (Date.now() % 1_000));
@@ -158,35 +151,31 @@ describe('on three instances', () => {
     expect(instances.flatMap(({ log }) => [...log.warnings, ...log.errors])).toEqual([]);
   });
 
-  it('scheduled locks of the same name in two applications and two regions then each run once per tick', async () => {
+  it('scheduled locks of the same name in two applications then each run once per tick', async () => {
     const runs: string[] = [];
     const deployments = [
-      ['billing', 'eu', 'invoices:<this.region>'],
-      ['billing', 'us', 'invoices:<this.region>'],
-      ['shop', 'eu', 'carts'],
+      ['billing', 'invoices'],
+      ['shop', 'carts'],
     ] as const;
     const services: Type[] = [];
-    for (const [application, region, key] of deployments) {
+    for (const [application, key] of deployments) {
       const serviceWith = (...decorators: MethodDecorator[]) => {
         class TasksService {
-          readonly region = region;
-
           @stack(Cron(EVERY_SECOND), ...decorators, DistributedLock(key))
           async handleCron() {
-            runs.push(`${application} ${region}`);
+            runs.push(application);
           }
         }
         return TasksService;
       };
-      const { log } = await start({ providers: [serviceWith()] }, networkStore());
-      services.push(serviceWith(advisedIn(log.warnings[0])));
+      services.push(serviceWith(advisedIn(await messageOf(() => start({ providers: [serviceWith()] })))));
     }
 
     await elapse(1_500 - (Date.now() % 1_000));
-    const store = networkStore();
+    const store = memoryStore();
     for (const service of services) await startInstances([service], store);
     await elapse(1_000);
-    expect(runs.sort()).toEqual(['billing eu', 'billing us', 'shop eu']);
+    expect(runs.sort()).toEqual(['billing', 'shop']);
   });
 
   it("a job's key with an argument then gives each tenant one report per tick", async () => {
