@@ -2,6 +2,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody, readOptions, rules, type RulesFor } from '../core/options/index.js';
+import { keepEmitted } from '../nest/decorators/emit-result.js';
 import { refuseManualStream } from '../nest/decorators/promised-stream.js';
 import { fingerprintOf } from '../core/fingerprint.js';
 import { DEFAULT_STORE, readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
@@ -53,8 +54,9 @@ export class IdempotencyService {
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, callSite);
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
+    const body = async (): Promise<unknown> => keepEmitted(await run());
     const checked = async (): Promise<Execution> =>
-      checkResult(await execute(run), (result) => refuseManualStream(result, callSite));
+      checkResult(await execute(body), (result) => refuseManualStream(result, callSite));
     return this.runtime.run({ key, fingerprint, options: given, callSite, execute: checked });
   }
 

@@ -15,7 +15,7 @@ import {
 import { EventPattern, MessagePattern, Transport } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { Readable } from 'node:stream';
-import { defer, from, lastValueFrom, of, Subject, type Observable } from 'rxjs';
+import { BehaviorSubject, defer, from, lastValueFrom, map, of, Subject, type Observable } from 'rxjs';
 import { IdempotencyModule, IdempotencyService } from '../../lib/idempotency/index.js';
 import { LockService } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
@@ -85,6 +85,7 @@ describe.each<[string, ManualCall]>([
   it.each<[string, (work: () => number) => unknown, string]>([
     ['an Observable', observable, 'lastValueFrom'],
     ['a promise of an Observable', async (work) => observable(work), 'lastValueFrom'],
+    ['the operators on a Subject', (work) => new BehaviorSubject(0).pipe(map(work)), 'lastValueFrom'],
     ['an async generator', generator, 'for await'],
   ])('refuses %s before its work has begun, and frees the key', async (_, stream, remedy) => {
     const app = await start();

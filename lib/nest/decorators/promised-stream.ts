@@ -3,6 +3,8 @@ import { AsyncResource } from 'node:async_hooks';
 import { Observable, takeWhile } from 'rxjs';
 import { optionError } from '../../core/options/index.js';
 import { isObservableInstance, streamShapeOf } from '../method-decorator.js';
+import { isConnectable, keepEmitted } from './emit-result.js';
+import { originOf } from './rxjs-internals.js';
 
 /** Makes a handler's stream run in the async context of its lock, and its subscribers in their own. */
 export function bindStream(result: unknown): unknown {
@@ -29,10 +31,10 @@ const DECLARATIONS = {
     "Make the method an async generator that uses yield*, or remove async and set returns: 'asyncIterable'",
 };
 
-/** Returns the result, or throws if it is a stream, which would run after the lock has been released. */
+/** Returns the result, or throws if it is a stream that would run after the lock has been released. */
 export function refuseStream(result: unknown, callSite: string): unknown {
   const shape = streamShapeOf(result);
-  if (shape === undefined) return result;
+  if (shape === undefined || isConnectable(result as object)) return result;
   throw optionError(
     callSite,
     'the method returned a stream that its declaration does not show, so the lock would end before it. ' +
@@ -49,14 +51,16 @@ const HOW_TO_CONSUME = {
 
 /**
  * Whether an Observable is a Subject, or is connectable like the result of `ClientProxy.emit()`. Its work needs no
- * subscriber, so a refusal would come after that work, and a retry would repeat it.
+ * subscriber, so a refusal would come after that work, and a retry would repeat it. The result of `subject.pipe()` has
+ * `next()` too, but its operators run for each subscriber.
  */
-const isHot = (observable: object): boolean => 'next' in observable || 'connect' in observable;
+const isHot = (observable: Observable<unknown>): boolean =>
+  isConnectable(observable) || ('next' in observable && originOf(observable) === observable);
 
 /** Returns the result of a manual call's callback, or throws if it is a stream that can outlast the call. */
 export function refuseManualStream<T>(result: T, callSite: string): T {
   const shape = streamShapeOf(result);
-  if (shape === undefined || (shape === 'observable' && isHot(result as object))) return result;
+  if (shape === undefined || (isObservableInstance(result) && isHot(result))) return result;
   throw optionError(
     callSite,
     'the callback returned a stream, which can run after the call has ended. ' +
@@ -70,5 +74,5 @@ export function refusingStreams<A extends unknown[], T>(
   callback: (...args: A) => T | Promise<T>,
   callSite: string,
 ): (...args: A) => Promise<T> {
-  return async (...args) => refuseManualStream(await callback(...args), callSite);
+  return async (...args) => refuseManualStream(keepEmitted(await callback(...args)), callSite);
 }
