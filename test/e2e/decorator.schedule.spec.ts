@@ -103,7 +103,7 @@ describe('@nestjs/schedule', () => {
 describe('a scheduled method with a lock', () => {
   const cron = () => Cron(CronExpression.EVERY_SECOND);
   const lock = (options = {}) => DistributedLock('report', options);
-  const REFUSAL = /on Job\.run: the method is scheduled, .* add @OnOneInstance\('report:run'\)/;
+  const REFUSAL = /on Job\.run: the method is scheduled, .* add @OnOneInstance\('report:Job\.run'\)/;
 
   function jobWith(...decorators: MethodDecorator[]) {
     class Job {
@@ -133,8 +133,45 @@ describe('a scheduled method with a lock', () => {
 
   it('is refused if it is inherited, or comes from a factory', async () => {
     const Job = jobWith(cron(), lock());
-    for (const provider of [class extends Job {}, { provide: 'job', useFactory: () => new Job() }])
-      await expect(start(provider, memoryStore())).rejects.toThrow(REFUSAL);
+    await expect(start({ provide: 'job', useFactory: () => new Job() }, memoryStore())).rejects.toThrow(REFUSAL);
+    await expect(start(class Heir extends Job {}, memoryStore())).rejects.toThrow("@OnOneInstance('report:Heir.run')");
+  });
+
+  it("is advised to claim its ticks in the lock's store, because the default one may not be shared", async () => {
+    const options = { store: undefined, stores: { default: memoryStore(), shared: memoryStore() } };
+    await expect(start(jobWith(cron(), lock({ store: 'shared' })), memoryStore(), options)).rejects.toThrow(
+      "add @OnOneInstance({ key: 'report:Job.run', store: 'shared' })",
+    );
+  });
+
+  it('misses no tick and never overlaps while the advised form replaces one that runs in turn', async () => {
+    const gauge = new Gauge();
+    class Old {
+      @Cron(CronExpression.EVERY_SECOND)
+      async run(): Promise<void> {
+        await this.report();
+      }
+
+      @DistributedLock('report')
+      async report(): Promise<void> {
+        await gauge.run(50);
+      }
+    }
+    class Advised {
+      @stack(cron(), OnOneInstance('report:Job.run'), lock())
+      async run(): Promise<void> {
+        await gauge.run(50);
+      }
+    }
+    await elapse(1_500 - (Date.now() % 1_000));
+    const store = memoryStore();
+    const old = await start(Old, store);
+    await Promise.all([start(Advised, store), start(Advised, store)]);
+    await elapse(3_000);
+    expect(gauge.runs).toBe(6);
+    await old.close();
+    await elapse(3_000);
+    expect([gauge.runs, gauge.most, said]).toEqual([9, 1, []]);
   });
 
   it.each<[string, MethodDecorator[], LockModuleOptions?]>([

@@ -54,7 +54,7 @@ export class LockExplorer implements OnModuleInit {
         this.runtime.backendFor(resolved, lock.callSite);
         return { ...lock, resolved };
       });
-      if (jobs.length === 0 && isScheduled(method)) refusePlainLocks(name, locks);
+      if (jobs.length === 0 && isScheduled(method)) refusePlainLocks(`${type.name}.${name}`, locks);
     }
   }
 }
@@ -67,15 +67,17 @@ interface ResolvedLock extends LockMetadata {
  * Refuses a scheduled method whose locks only make the instances run each tick in turn. The store, `enabled` and
  * `disabled` do not count: they differ between environments, and a test must refuse what production would.
  */
-function refusePlainLocks(name: string, locks: readonly ResolvedLock[]): void {
+function refusePlainLocks(label: string, locks: readonly ResolvedLock[]): void {
   const outermost = locks.at(-1);
   if (outermost === undefined || locks.some(expectsEveryInstance)) return;
   // Another application's job can have the same class and method, and another job the same lock.
-  const key = [outermost.options.template, name].flat().join(':');
+  const key = `'${[outermost.options.template, label].flat().join(':')}'`;
+  const { store } = outermost.options;
+  const advised = store === undefined ? key : `{ key: ${key}, store: '${store}' }`;
   throw optionError(
     outermost.callSite,
     'the method is scheduled, so every instance would run each tick, one after the other. ' +
-      `For one run per tick, add @OnOneInstance('${key}') above the lock, and keep the lock, so that runs do not overlap. ` +
+      `For one run per tick, add @OnOneInstance(${advised}) above the lock, and keep the lock, so that runs do not overlap. ` +
       'No other job on the store may have that key, in any application. ' +
       "If every instance must run the job, or the lock's key differs between instances, move the lock and the body to a new method instead, and await that from the scheduled one",
   );
