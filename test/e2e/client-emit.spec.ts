@@ -30,7 +30,7 @@ class Broker extends ClientProxy {
   }
   async connect(): Promise<void> {}
   close(): void {}
-  unwrap<T>(): T {
+  unwrap(): never {
     throw new Error('not used');
   }
   protected publish(): () => void {
