@@ -18,11 +18,11 @@ import {
   type ContendedInfo,
   type Duration,
   type LockOptions,
-  type ResolvedLockOptions,
   type Rule,
   type RulesFor,
   type Values,
 } from './core/options/index.js';
+import type { LockDefaults } from './core/runtime/lock-runtime.js';
 import type { ContendedCall } from './nest/decorators/locked-method.js';
 import { show, withoutSecrets } from './utils/show.js';
 
@@ -189,7 +189,7 @@ export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   /** Set if locking is disabled, so that a lock can name any store. */
   readonly createStore: (() => LockStore) | undefined;
   /** The default lock options, including the name of the default store. */
-  readonly defaults: ResolvedLockOptions & { readonly store: string };
+  readonly defaults: LockDefaults;
 }
 
 /** @throws LockOptionsError that names the option, its value and what is allowed */
@@ -200,6 +200,7 @@ export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAP
   const defaults = {
     ...resolveOptions(DEFAULT_LOCK_OPTIONS, Object.fromEntries(given), callSite),
     store: defaultStoreOf(stores, values.defaultStore, callSite),
+    isWaitSet: values.wait !== undefined,
   };
   const [name, store] = [defaults.store, stores.get(defaults.store) as LockStore];
   if (defaults.enabled) requireSupport({ name, store }, defaults, callSite);

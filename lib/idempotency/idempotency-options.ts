@@ -51,7 +51,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /**
    * How long to wait for a call in flight, or for a store that is busy or unavailable, before failing with
    * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. Default: 10 s more than the
-   * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process.
+   * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process. For a decorated event
+   * handler, it is 5 min.
    */
   readonly wait?: Duration;
   /**
@@ -283,9 +284,13 @@ const DEFAULT_LOCK_TTL_MS = 20_000;
 /** The time that a waiting call has to take over from a crashed process. */
 const TAKEOVER_MARGIN_MS = 10_000;
 
-export function withStoreDefaults(settings: CallSettings, store: RecordStore): ResolvedCallSettings {
+export function withStoreDefaults(
+  settings: CallSettings,
+  store: RecordStore,
+  minDefaultWait = 0,
+): ResolvedCallSettings {
   const { defaultTtl = DEFAULT_LOCK_TTL_MS } = store;
-  const { lockTtl = defaultTtl, wait = defaultTtl + TAKEOVER_MARGIN_MS } = settings;
+  const { lockTtl = defaultTtl, wait = Math.max(minDefaultWait, defaultTtl + TAKEOVER_MARGIN_MS) } = settings;
   return { ...settings, lockTtl, wait };
 }
 

@@ -77,6 +77,8 @@ export interface IdempotentCall extends CallIdentity {
   readonly callSite: string;
   /** The arguments of a decorated method. */
   readonly args?: readonly unknown[];
+  /** The least that `wait` is by default, in ms. */
+  readonly minDefaultWait?: number;
   /** Runs the callback. */
   readonly execute: (lease: LeaseState) => Promise<Execution>;
 }
@@ -233,7 +235,7 @@ export class IdempotencyRuntime {
     const { clock } = this.settings;
     const given = readCallOptions(this.settings, call.options, call.callSite);
     const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
-    const settings = withStoreDefaults(given, backend.store);
+    const settings = withStoreDefaults(given, backend.store, call.minDefaultWait);
     const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
     const id = JSON.stringify([backend.name, this.recordKeyOf(call.operation, key)]);
     this.running.refuseNested(id, call);

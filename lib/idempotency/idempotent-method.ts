@@ -3,6 +3,7 @@ import type { ExecutionContext } from '@nestjs/common';
 import { lastValueFrom, tap } from 'rxjs';
 import { optionError } from '../core/options/index.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
+import { EVENT_WAIT_MS, eventKindOf, isHolding } from '../nest/decorators/event-wait.js';
 import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
@@ -10,7 +11,7 @@ import { sendsEveryValue } from '../nest/interceptors/transports.js';
 import { declaringPrototype } from '../nest/lock-metadata.js';
 import { isObservableInstance, type Method } from '../nest/method-decorator.js';
 import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
-import { injectedRef } from '../nest/runtime-ref.js';
+import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-ref.js';
 import type { HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
@@ -31,6 +32,7 @@ import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler
 export interface IdempotentMethod {
   readonly id: symbol;
   readonly callSite: string;
+  readonly name: string | symbol;
   readonly headerKey: HeaderKey | undefined;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;
@@ -119,12 +121,23 @@ export function wrap(
       options,
       callSite,
       args,
+      minDefaultWait: minDefaultWaitOf(this as object, idempotent),
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
     if (lockScope === undefined) return runtime.run(call);
     return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };
+}
+
+/**
+ * Lets an event outlast an outage, or a first call that waits for its lock and then fails. A holder of that lock must
+ * not wait for so long, because the first call waits for it in turn.
+ */
+function minDefaultWaitOf(self: object, { name, id }: IdempotentMethod): number {
+  const kind = eventKindOf(self, name, id);
+  const locks = Reflect.get(self, LOCK_RUNTIME.property) as LockRuntimeRef | undefined;
+  return kind === 'detached' || (kind === 'awaitable' && !isHolding(locks?.current)) ? EVENT_WAIT_MS : 0;
 }
 
 /**

@@ -158,6 +158,7 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   const idempotent = {
     id: Symbol(callSite),
     callSite,
+    name,
     headerKey: isHeaderKey(key) ? key : undefined,
     operation,
     options: given.options,

@@ -102,6 +102,16 @@ export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
 }
 
+/** Whether a method has `@OnEvent()` of `@nestjs/event-emitter`. */
+export function isEventListener(method: object): boolean {
+  return Reflect.hasMetadata('EVENT_LISTENER_METADATA', method);
+}
+
+/** Whether a method is the one that `@nestjs/cqrs` calls on a class with `@EventsHandler()`. */
+export function isCqrsEventHandler(type: object, name: string | symbol): boolean {
+  return name === 'handle' && Reflect.hasMetadata('__eventsHandler__', type);
+}
+
 /** Returns the `GrpcMethodStreamingType` of a handler, or `undefined` if it is not a gRPC method. */
 function grpcStreamingOf(handler: object): unknown {
   const [pattern] = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];

@@ -29,12 +29,20 @@ export interface LockRequest extends KeyOptions {
    * has the same owner token, so it cannot mistake a grant whose reply was lost for another holder.
    */
   readonly shouldRetry?: (() => boolean) | undefined;
+  /**
+   * For a long wait whose failure no caller receives: returns how much of `wait` applies now. The result can grow while
+   * the call waits, but never shrinks.
+   */
+  readonly currentWait?: (() => number) | undefined;
   /** The key template for events and telemetry, such as `order:<orderId>`. */
   readonly template?: string | undefined;
 }
 
 /** A request for one or more keys, all or none. */
-export interface LockCall extends Pick<LockRequest, 'signal' | 'endless' | 'handlesContention' | 'shouldRetry'> {
+export interface LockCall extends Pick<
+  LockRequest,
+  'signal' | 'endless' | 'handlesContention' | 'shouldRetry' | 'currentWait'
+> {
   readonly backend: Backend;
   /** Canonical, so that the spellings of an ID share one lock. */
   readonly keys: readonly string[];

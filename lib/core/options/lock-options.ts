@@ -36,7 +36,8 @@ export interface AcquireOptions {
   /**
    * The maximum time to wait for the lock, including requests to the store. `0` makes exactly one attempt, and
    * `Infinity` waits indefinitely. A call with several keys can exceed it by a tenth, up to 250 ms, for the reply to a
-   * request that it sent at the very end. Any call can exceed it while Redis waits for a replica. Default 5 s.
+   * request that it sent at the very end. Any call can exceed it while Redis waits for a replica. Default 5 s, or
+   * up to 5 min for a decorated event handler.
    */
   readonly wait?: Duration;
   /**

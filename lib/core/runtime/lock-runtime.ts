@@ -16,10 +16,14 @@ import {
 import { JobRunner } from './job-runner.js';
 
 /** The module's defaults for every lock. */
-type LockDefaults = ResolvedLockOptions & { readonly store: string };
+export type LockDefaults = ResolvedLockOptions & {
+  readonly store: string;
+  /** Whether the module has the option `wait`, which then applies to event handlers too. */
+  readonly isWaitSet?: boolean;
+};
 
 /** The controls of a call that only decorators and jobs use. */
-type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;
+type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry' | 'currentWait'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
@@ -50,7 +54,7 @@ export class LockRuntime {
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
     body: LockBody<T>,
-    { signal, bodySignal, endless, shouldRetry }: CallControls = {},
+    { signal, bodySignal, endless, shouldRetry, currentWait }: CallControls = {},
   ): Promise<T> {
     const callSite = 'withLock()';
     const keys = checkKeys(givenKeys, callSite).map(canonicalKey);
@@ -63,6 +67,7 @@ export class LockRuntime {
       signal: signal ?? options.signal,
       endless,
       shouldRetry,
+      currentWait,
       handlesContention: options.onContended !== 'throw',
       onContended: fallbackFor(options, keys),
       bodySignal,

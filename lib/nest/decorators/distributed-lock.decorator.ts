@@ -130,6 +130,9 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * `LockUnavailableError` if the store cannot be reached, and with `LockKeyError` if a placeholder has no valid value.
  * The method does not run in these cases. The handler of an HTTP route responds with status 423, 503 or 400.
  *
+ * Nobody sends an event again, so the default `wait` of an `@OnEvent()`, `@EventPattern()` or CQRS event handler is up
+ * to 5 min.
+ *
  * @param key a template such as `'order:<orderId>'`, an array of templates (all are acquired, or none), or a function
  *   that returns the key or keys for the method's arguments
  * @param options overrides for the module's defaults

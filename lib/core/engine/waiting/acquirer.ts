@@ -156,7 +156,7 @@ export class Acquirer {
       } catch (cause) {
         this.#report({ kind: 'unreachable', cause });
         // A single failure is routine, as when the server has closed an idle connection.
-        if (failures > 0 && this.#isWanted() && this.listener.nextRequest().wait === Infinity) {
+        if (failures > 0 && this.#isWanted() && hidesOutage(this.listener.nextRequest())) {
           this.backend.warnOfRetries(this.key, cause);
         }
         await this.#wakeSignal.sleep(backoff(failures++, RETRY_BACKOFF));
@@ -302,4 +302,9 @@ function pollDelay({ retryIn, holder }: Extract<AcquireResult, { acquired: false
   const delay = Number.isFinite(retryIn) ? (retryIn as number) : backoff(polls, POLL_BACKOFF);
   const { remaining = Infinity } = holder ?? {};
   return Math.max(MIN_POLL_MS, Math.min(delay, remaining > 0 ? remaining : Infinity));
+}
+
+/** Whether a request waits so long that its own error would report an outage too late. */
+function hidesOutage({ wait, currentWait }: LockRequest): boolean {
+  return wait === Infinity || currentWait !== undefined;
 }

@@ -184,7 +184,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   get #deadline(): number {
-    return this.caller.since + this.request.wait;
+    return this.caller.since + (this.request.currentWait?.() ?? this.request.wait);
   }
 
   /**
@@ -207,8 +207,9 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   #startTimeout(queue: WaiterQueue): void {
-    this.#at(this.#deadline - Math.min(this.request.wait / 2, MAX_REFRESH_LEAD_MS), () => {
-      this.#at(this.#deadline, () => this.#onDeadline(queue));
+    const deadline = this.#deadline;
+    this.#at(deadline - Math.min(this.request.wait / 2, MAX_REFRESH_LEAD_MS), () => {
+      this.#at(deadline, () => (this.#deadline > deadline ? this.#startTimeout(queue) : this.#onDeadline(queue)));
       queue.refreshStatus(this);
     });
   }
