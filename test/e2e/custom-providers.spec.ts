@@ -39,7 +39,7 @@ class WithoutHooks {}
 
 describe.each<[string, MethodDecorator]>([
   ['@DistributedLock', DistributedLock('key') as MethodDecorator],
-  ['@WithoutOverlapping', WithoutOverlapping()],
+  ['@WithoutOverlapping', WithoutOverlapping('job')],
   ['@Idempotent', Idempotent('key')],
 ])('%s', (_, decorator) => {
   class Orders {

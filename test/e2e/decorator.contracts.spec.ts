@@ -161,8 +161,8 @@ describe.each([
     it.each([
       ['@Idempotent() with a header', idempotent],
       ['@Idempotent() with a template', () => Idempotent('pay')],
-      ['@WithoutOverlapping()', () => WithoutOverlapping()],
-      ['@OnOneInstance()', () => OnOneInstance()],
+      ['@WithoutOverlapping()', () => WithoutOverlapping('job')],
+      ['@OnOneInstance()', () => OnOneInstance('job')],
     ])('%s is refused in any position, and sent to the service', async (_name, ours) => {
       const advice = /Orders.handle.*ts-rest.*Move the decorator to the service method/;
       await expect(start([ours(), theirs()], router)).rejects.toThrow(advice);

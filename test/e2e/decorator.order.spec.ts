@@ -161,7 +161,7 @@ describe('beside a mock of @Transactional() that returns an empty descriptor', (
   describe.each<[string, MethodDecorator, number]>([
     ['@DistributedLock', DistributedLock('order:<orderId>'), 2],
     ['@Idempotent', Idempotent('order:<orderId>'), 1],
-    ['@WithoutOverlapping', WithoutOverlapping(), 1],
+    ['@WithoutOverlapping', WithoutOverlapping('job'), 1],
   ])('%s', (_, decorator, runs) => {
     it.each([
       ['above', [decorator, mocked]],

@@ -56,7 +56,7 @@ const locks = {
 
 describe.each<[string, Feature]>([
   ['@DistributedLock', { ...locks, decorator: DistributedLock('key') as MethodDecorator }],
-  ['@WithoutOverlapping', { ...locks, decorator: WithoutOverlapping() }],
+  ['@WithoutOverlapping', { ...locks, decorator: WithoutOverlapping('job') }],
   [
     '@Idempotent',
     {

@@ -20,7 +20,7 @@ import {
   type LockStore,
 } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
-import { testLocks } from '../../lib/testing/index.js';
+import { testLocks, withTestLocks } from '../../lib/testing/index.js';
 import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
@@ -122,16 +122,16 @@ const opaque: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor)
   };
 };
 
-class Overriding extends jobWith(OnOneInstance()) {
+class Overriding extends jobWith(OnOneInstance('Report.run')) {
   @cron()
   override run(): Promise<string> {
     return super.run();
   }
 }
 
-class Delegating extends jobWith(OnOneInstance()) {
+class Delegating extends jobWith(OnOneInstance('Report.run')) {
   @cron()
-  @WithoutOverlapping()
+  @WithoutOverlapping('Delegating.run')
   override run(): Promise<string> {
     return super.run();
   }
@@ -171,16 +171,22 @@ describe('@OnOneInstance with @Cron', () => {
 
   it.each<[string, Provider]>([
     ['below @Cron', Report],
-    ['below a wrapper that drops metadata', jobWith(cron(), opaque, OnOneInstance())],
-    ['with such a wrapper between the job decorators', jobWith(cron(), WithoutOverlapping(), opaque, OnOneInstance())],
+    ['below a wrapper that drops metadata', jobWith(cron(), opaque, OnOneInstance('Report.run'))],
+    [
+      'with such a wrapper between the job decorators',
+      jobWith(cron(), WithoutOverlapping(), opaque, OnOneInstance('Report.run')),
+    ],
     ['called by an override', Overriding],
     [
       'from a factory',
       { provide: 'job', inject: [ModuleRef, LockService], useFactory: (ref: ModuleRef) => ref.create(Report) },
     ],
-    ['above @Cron', jobWith(OnOneInstance(), cron())],
-    ['below an asynchronous wrapper', jobWith(cron(), DistributedLock('outer') as MethodDecorator, OnOneInstance())],
-    ['with @WithoutOverlapping', jobWith(WithoutOverlapping(), Cron(EVERY_MINUTE), OnOneInstance())],
+    ['above @Cron', jobWith(OnOneInstance('Report.run'), cron())],
+    [
+      'below an asynchronous wrapper',
+      jobWith(cron(), DistributedLock('outer') as MethodDecorator, OnOneInstance('Report.run')),
+    ],
+    ['with @WithoutOverlapping', jobWith(WithoutOverlapping(), Cron(EVERY_MINUTE), OnOneInstance('Report.run'))],
   ])('starts each tick once, %s', async (_, job) => {
     const started = (await pair(job)).map((app) => eventsOf(app, 'jobStarted'));
     await elapse(3 * MINUTE);
@@ -276,14 +282,17 @@ describe('@OnOneInstance with @Cron', () => {
   ])('knows the scheduled time of a late timer: %s %j at %s', async (schedule, zone, time) => {
     const scheduledAt = Date.parse(time);
     jest.setSystemTime(scheduledAt - MINUTE);
-    const started = eventsOf(await instance('a', [jobWith(Cron(schedule, zone), OnOneInstance())]), 'jobStarted');
+    const started = eventsOf(
+      await instance('a', [jobWith(Cron(schedule, zone), OnOneInstance('Report.run'))]),
+      'jobStarted',
+    );
     jest.setSystemTime(Date.now() + 45_000);
     await elapse(2 * MINUTE);
     expect(started).toMatchObject([{ scheduledAt }]);
   });
 
   it('skips, with a warning, a tick whose claim may have expired', async () => {
-    await instance('a', [jobWith(cron(), OnOneInstance({ maxDelay: '5s' }))]);
+    await instance('a', [jobWith(cron(), OnOneInstance({ key: 'report', maxDelay: '5s' }))]);
     jest.setSystemTime(Date.now() + 6_000);
     await elapse(MINUTE);
     expect(runs).toEqual([]);
@@ -356,7 +365,7 @@ describe('@OnOneInstance with @Cron', () => {
 
   it('does not call the decorators above it for a skipped tick', async () => {
     // Each instance has its own records.
-    const [, b] = await pair(jobWith(cron(), Idempotent('once'), OnOneInstance()));
+    const [, b] = await pair(jobWith(cron(), Idempotent('once'), OnOneInstance('Report.run')));
     await elapse(MINUTE);
     expect(runs).toEqual(['a']);
     await apps.shift()!.close();
@@ -387,7 +396,7 @@ describe('@OnOneInstance with @Cron', () => {
   });
 
   it('runs fireOnTick() after waitForCompletion has dropped a tick', async () => {
-    const Slow = jobWith(Cron(EVERY_MINUTE, { name: 'report', waitForCompletion: true }), OnOneInstance());
+    const Slow = jobWith(Cron(EVERY_MINUTE, { name: 'report', waitForCompletion: true }), OnOneInstance('Report.run'));
     const [a] = await pair(Slow);
     work = ({ instance: name }) => elapse(name === 'a' ? 70_000 : 0);
     await advanceTo(FIRST_TICK + 80_000);
@@ -424,7 +433,7 @@ describe.each([
   describe.each(Object.entries(CALLERS))('for each tenant, %s,', (_name, call) => {
     it.each([
       ['a plain cron job', []],
-      ['a job that has claimed its tick', [OnOneInstance()]],
+      ['a job that has claimed its tick', [OnOneInstance('Report.run')]],
     ])('always runs, from %s', async (_caller, decorators) => {
       const app = await instance('a', [Sync, jobWith(cron(), ...decorators)]);
       const started = eventsOf(app, 'jobStarted');
@@ -452,7 +461,7 @@ describe('@OnOneInstance with other timers', () => {
     ['@Interval does so when it replaces @Cron', applyDecorators(cron(), Interval(10 * MINUTE)), 3],
     ['@Timeout runs once for instances that start together', Timeout(1_000), 1],
   ])('%s', async (_, schedule, expected) => {
-    const job = jobWith(schedule, OnOneInstance());
+    const job = jobWith(schedule, OnOneInstance('Report.run'));
     await instance('a', [job]);
     await elapse(MINUTE);
     await instance('b', [job]);
@@ -461,7 +470,7 @@ describe('@OnOneInstance with other timers', () => {
   });
 
   it('@Interval runs once per period on instances that start far apart', async () => {
-    const job = jobWith(Interval(10 * MINUTE), OnOneInstance());
+    const job = jobWith(Interval(10 * MINUTE), OnOneInstance('Report.run'));
     await instance('a', [job]);
     await elapse(9 * MINUTE);
     await instance('b', [job]);
@@ -488,7 +497,7 @@ describe('@WithoutOverlapping', () => {
     @Injectable()
     class Feed {
       // @ts-expect-error JavaScript and applyDecorators() have no type check
-      @WithoutOverlapping()
+      @WithoutOverlapping('job')
       read(): unknown {
         return defer(async () => undefined);
       }
@@ -509,7 +518,7 @@ describe('@WithoutOverlapping', () => {
   });
 
   it('skips calls during a run on every instance, whatever the module defaults are', async () => {
-    const job = jobWith(WithoutOverlapping());
+    const job = jobWith(WithoutOverlapping('Report.run'));
     const [a, b] = await pair(job, { maxHold: '100ms', wait: MINUTE });
     work = () => elapse(2_000);
     const running = a.get(job).run();
@@ -521,7 +530,7 @@ describe('@WithoutOverlapping', () => {
 });
 
 describe("whatever the module's defaults are, a job with @WithoutOverlapping", () => {
-  const Exclusive = jobWith(WithoutOverlapping());
+  const Exclusive = jobWith(WithoutOverlapping('Report.run'));
 
   it('skips a call that its own run makes', async () => {
     const job = (await instance('a', [Exclusive], { reentrant: true })).get(Exclusive);
@@ -542,8 +551,8 @@ describe("whatever the module's defaults are, a job with @WithoutOverlapping", (
 });
 
 it.each([
-  ['outer', [OnOneInstance({ store: 'jobs' }), WithoutOverlapping()]],
-  ['inner', [OnOneInstance(), WithoutOverlapping({ store: 'jobs' })]],
+  ['outer', [OnOneInstance({ key: 'Report.run', store: 'jobs' }), WithoutOverlapping()]],
+  ['inner', [OnOneInstance('Report.run'), WithoutOverlapping({ store: 'jobs' })]],
 ])('a job keeps its claim and its lock in the store that its %s decorator names', async (_, decorators) => {
   const jobs = memoryStore();
   await instance('a', [jobWith(cron(), ...decorators)], { store: undefined, stores: { default: memoryStore(), jobs } });
@@ -756,14 +765,14 @@ describe('LockService.runJob()', () => {
 
 describe('at start-up', () => {
   it.each([OnOneInstance, WithoutOverlapping])('an unknown store is refused: %p', async (decorator) => {
-    await expect(instance('a', [jobWith(cron(), decorator({ store: 'typo' }))])).rejects.toThrow(
+    await expect(instance('a', [jobWith(cron(), decorator({ key: 'report', store: 'typo' }))])).rejects.toThrow(
       'Report.run: there is no store "typo"',
     );
   });
 
   it('a session store logs one warning about its claims', async () => {
     locks = testLocks({ guarantees: { expiry: 'session' } });
-    await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance())]);
+    await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance('Report.run'))]);
     expect(warnings).toEqual([expect.stringContaining('ends with the session')]);
   });
 
@@ -773,7 +782,11 @@ describe('at start-up', () => {
     }).options;
     const stores = { default: consensus!, jobs: memoryStore() };
     const start = (store: string, guarantee: LockModuleOptions['guarantee']) =>
-      instance('a', [jobWith(cron(), OnOneInstance({ store }))], { store: undefined, stores, guarantee });
+      instance('a', [jobWith(cron(), OnOneInstance({ key: 'report', store }))], {
+        store: undefined,
+        stores,
+        guarantee,
+      });
 
     await start('default', 'correctness');
     expect(warnings.splice(0)).toEqual([
@@ -785,7 +798,7 @@ describe('at start-up', () => {
   });
 
   it('@OnOneInstance without a schedule is refused', async () => {
-    await expect(instance('a', [jobWith(OnOneInstance())])).rejects.toThrow('no tick to claim');
+    await expect(instance('a', [jobWith(OnOneInstance('Report.run'))])).rejects.toThrow('no tick to claim');
   });
 
   it('a schedule may be turned off by its option, an override or a mock', async () => {
@@ -837,7 +850,7 @@ describe('at start-up', () => {
       Reflect.deleteMetadata(key, value);
     };
     jest.spyOn(ScheduleExplorer.prototype, 'lookupSchedulers').mockReturnValue();
-    await expect(instance('a', [jobWith(OnOneInstance(), renamed, cron())])).rejects.toThrow(
+    await expect(instance('a', [jobWith(OnOneInstance('Report.run'), renamed, cron())])).rejects.toThrow(
       'every instance would run the job. Use a tested version (4 to 12)',
     );
   });
@@ -866,7 +879,7 @@ describe('at start-up', () => {
     @Injectable()
     class Export {
       @Cron(EVERY_MINUTE)
-      @OnOneInstance()
+      @OnOneInstance('job')
       run(): void {
         runs.push('export');
       }
@@ -884,7 +897,7 @@ describe.each<[string, (name?: string) => MethodDecorator, (registry: SchedulerR
   ['@Timeout', (name) => (name ? Timeout(name, MINUTE) : Timeout(MINUTE)), (registry) => registry.getTimeouts()],
 ])('an unnamed %s', (_, schedule, namesIn) => {
   it('has the same name on every instance, by which monitoring groups its runs', async () => {
-    const instances = await pair(jobWith(schedule(), OnOneInstance()));
+    const instances = await pair(jobWith(schedule(), OnOneInstance('Report.run')));
     expect(instances.map((app) => namesIn(app.get(SchedulerRegistry)))).toEqual(Array(2).fill(['Report.run (1)']));
   });
 
@@ -899,30 +912,40 @@ describe.each<[string, (name?: string) => MethodDecorator, (registry: SchedulerR
 describe('the keys of jobs', () => {
   const start = (...providers: Type[]) => instance('a', providers).catch((error: unknown) => String(error));
 
-  it('two jobs share a key only if both set it explicitly', async () => {
+  it('jobs without a key are refused together, each with the key that its claims and locks had in 0.1.0', async () => {
+    abstract class Invoices {
+      @cron()
+      @OnOneInstance({ maxDelay: '5m' })
+      @WithoutOverlapping()
+      async send(): Promise<void> {}
+    }
+    @Injectable()
+    class Billing extends Invoices {
+      @WithoutOverlapping()
+      async reconcile(): Promise<void> {}
+    }
+    expect(await start(Billing)).toMatch(
+      /needs a key.*Write @WithoutOverlapping\('Billing\.reconcile'\), @OnOneInstance\('Invoices\.send'\),/,
+    );
+  });
+
+  it('a job without a key does not run outside an application either', async () => {
+    const Keyless = jobWith(WithoutOverlapping());
+    await expect(withTestLocks(new Keyless()).run()).rejects.toThrow("Write @WithoutOverlapping('Report.run')");
+  });
+
+  it('two jobs share a key only if they do not compete for ticks', async () => {
     abstract class Base {
       @Cron(EVERY_MINUTE)
-      @OnOneInstance()
+      @OnOneInstance('base')
       async run(): Promise<void> {}
     }
     @Injectable()
     class One extends Base {}
     @Injectable()
     class Two extends Base {}
-    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "Base\.run".*<this\.region>'\.$/);
+    expect(await start(One, Two)).toMatch(/One\.run and Two\.run both use the key "base".*<this\.region>'\./);
     expect(await start(One)).toHaveProperty('get');
-
-    const [mail, billing] = [0, 0].map(() => {
-      @Injectable()
-      class Tasks {
-        @WithoutOverlapping()
-        async run(): Promise<void> {}
-      }
-      return Tasks;
-    });
-    expect(await start(mail!, billing!)).toMatch(
-      /Tasks\.run and Tasks\.run both use the key "Tasks\.run".*its own key/,
-    );
 
     @Injectable()
     class Left {
@@ -1010,10 +1033,8 @@ describe('the keys of jobs', () => {
   }
 
   it.each([
-    ['@OnOneInstance with the default key', [Cron(EVERY_MINUTE), OnOneInstance()]],
-    ['@OnOneInstance with a key', [Cron(EVERY_MINUTE), OnOneInstance('sync')]],
+    ['@OnOneInstance', [Cron(EVERY_MINUTE), OnOneInstance('sync')]],
     ['a scheduled @WithoutOverlapping', [Cron(EVERY_MINUTE), WithoutOverlapping('sync')]],
-    ['@WithoutOverlapping with the default key', [WithoutOverlapping()]],
   ])('a class that is provided twice is refused: %s', async (_, decorators) => {
     await expect(instance('a', [], {}, regions(decorators))).rejects.toThrow(
       /Sync\.run is provided twice.*<this\.region>/,
@@ -1068,23 +1089,8 @@ describe('the keys of jobs', () => {
     expect(await start(Feed, jobWith(WithoutOverlapping('feed')))).toMatch('@LeaderElection("feed") both use the key');
   });
 
-  it('two overrides cannot share the default lock of a method that they may call', async () => {
-    const Base = jobWith(WithoutOverlapping());
-    const [eu, us] = ['eu', 'us'].map((key) => {
-      class Regional extends Base {
-        @Cron(EVERY_MINUTE)
-        @OnOneInstance(key)
-        override run(): Promise<string> {
-          return super.run();
-        }
-      }
-      return Regional;
-    });
-    expect(await start(eu!, us!)).toMatch(/key "Report\.run", so one instance would be skipped/);
-  });
-
   it('an alias is not a second instance', async () => {
-    const Unnamed = jobWith(Cron(EVERY_MINUTE), OnOneInstance());
+    const Unnamed = jobWith(Cron(EVERY_MINUTE), OnOneInstance('Report.run'));
     await instance('a', [Unnamed, { provide: 'alias', useExisting: Unnamed }]);
     await elapse(MINUTE);
     expect(runs).toEqual(['a']);

@@ -261,7 +261,7 @@ describe('LockModule', () => {
         onLeadershipAcquired(): void {}
 
         @DistributedLock('job', { store: 'locks' })
-        @WithoutOverlapping({ store: 'jobs' })
+        @WithoutOverlapping({ key: 'job', store: 'jobs' })
         async run() {
           return 'run';
         }

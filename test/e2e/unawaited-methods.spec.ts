@@ -108,7 +108,7 @@ const HOOKS = ['handleConnection', 'handleDisconnect', 'afterInit'];
 
 describe.each<[string, () => object, MethodDecorator]>([
   ["@DistributedLock('key')", lockModule, DistributedLock('key') as MethodDecorator],
-  ['@WithoutOverlapping()', lockModule, WithoutOverlapping()],
+  ['@WithoutOverlapping()', lockModule, WithoutOverlapping('job')],
   ["@Idempotent('key')", recordsModule, Idempotent('key')],
 ])('%s', (use, ours, decorator) => {
   async function expectRefusal(metadata: ModuleMetadata, method: string, advice: RegExp): Promise<void> {
@@ -184,7 +184,7 @@ describe.each<[string, () => object, MethodDecorator]>([
 });
 
 it('refuses @OnOneInstance() on a listener for its lack of a schedule, because it takes no lock', async () => {
-  const providers = [classWith('onEvent', stack(OnWorkerEvent('drained'), OnOneInstance()))];
+  const providers = [classWith('onEvent', stack(OnWorkerEvent('drained'), OnOneInstance('job')))];
   await expect(start(lockModule(), { providers })).rejects.toThrow('no tick to claim');
 });
 
@@ -230,7 +230,7 @@ it('lets the hook of a gateway call a locked method, even the one that it overri
 
 describe.each<[string, () => object, MethodDecorator]>([
   ['@DistributedLock', lockModule, DistributedLock('key', { store: 'typo' }) as MethodDecorator],
-  ['@WithoutOverlapping', lockModule, WithoutOverlapping({ store: 'typo' })],
+  ['@WithoutOverlapping', lockModule, WithoutOverlapping({ key: 'job', store: 'typo' })],
   ['@Idempotent', recordsModule, Idempotent('key', { store: 'typo' })],
 ])('%s with an unknown store', (_, ours, decorator) => {
   it.each<[string, (type: Type) => ModuleMetadata]>([

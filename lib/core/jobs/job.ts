@@ -1,5 +1,6 @@
 import 'reflect-metadata';
 import { section } from '../../utils/pages.js';
+import { LockOptionsError } from '../errors/index.js';
 import { checkKey, checkText, declaredName, NameTemplate } from '../keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../options/index.js';
 import type { CronJobLike } from './cron-internals.js';
@@ -8,10 +9,9 @@ import { cronTick, tickAt, type Tick } from './tick.js';
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
   /**
-   * The job's key. Default: `Class.method`, with the class that declares the method. Set it for a job that must not run
-   * twice: renaming or minifying the class changes the default, and both versions then run the job during a deploy. If
-   * a class is provided several times, distinguish its instances with a property, as in `'sync:<this.region>'`. An
-   * arrow function, which is called once, returns a key whose text only looks like the placeholder of another tool.
+   * The job's key, which one of its decorators must set. If a class is provided several times, distinguish its
+   * instances with a property, as in `'sync:<this.region>'`. An arrow function, which is called once, returns a key
+   * whose text only looks like the placeholder of another tool.
    */
   readonly key?: string | (() => string);
   /** The name of the store, if the module has several. */
@@ -139,13 +139,16 @@ export const COMMON_LOCK_ADVICE =
 export class Job {
   onOneInstance: JobSettings['onOneInstance'];
   withoutOverlapping: JobSettings['withoutOverlapping'];
-  givenKey: string | undefined;
-  key: NameTemplate;
+  private givenKey: NameTemplate | undefined;
   store: string | undefined;
 
   /** @param name `Class.method` */
-  constructor(readonly name: string) {
-    this.key = new NameTemplate(name, name);
+  constructor(readonly name: string) {}
+
+  /** @throws LockOptionsError that names each job without a key */
+  static requireKeys(jobs: readonly Job[]): void {
+    const missing = jobs.filter((job) => job.givenKey === undefined);
+    if (missing.length > 0) throw missingKeyError(missing);
   }
 
   /** Returns the job of a method, followed by the jobs of the methods that it overrides. */
@@ -159,6 +162,12 @@ export class Job {
   /** Returns the job that a class declares for a method, ignoring its base classes. */
   static declaredBy(prototype: object, method: string | symbol): Job | undefined {
     return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
+  }
+
+  /** @throws LockOptionsError if neither decorator has set it */
+  get key(): NameTemplate {
+    if (this.givenKey === undefined) throw missingKeyError([this]);
+    return this.givenKey;
   }
 
   get template(): string {
@@ -206,8 +215,18 @@ export class Job {
       const problem = `its ${name} is "${here}", but the other decorator of the method says "${there}"`;
       throw optionError(callSite, `${problem}. ${advice}`);
     };
-    this.givenKey = agreed('key', key, this.givenKey, `A job has one key. ${COMMON_LOCK_ADVICE}`);
-    if (key !== undefined) this.key = new NameTemplate(key, callSite);
+    agreed('key', key, this.givenKey?.text, `A job has one key. ${COMMON_LOCK_ADVICE}`);
+    if (key !== undefined) this.givenKey = new NameTemplate(key, callSite);
     this.store = agreed('store', store, this.store, 'A job has one store');
   }
+}
+
+/** The key that it advises is the one that 0.1.0 derived, under which running instances claim ticks and hold locks. */
+function missingKeyError(jobs: readonly Job[]): LockOptionsError {
+  const fixes = jobs.map((job) => `@${job.onOneInstance ? 'OnOneInstance' : 'WithoutOverlapping'}('${job.name}')`);
+  return new LockOptionsError(
+    'A job needs a key, or it could run twice in a deploy that renames its class or method. ' +
+      `Write ${[...new Set(fixes)].join(', ')}, or pass that text as the option key. ` +
+      'For a job that is already deployed, use exactly this key, with the names that the deployed code has.',
+  );
 }

@@ -1,7 +1,7 @@
 import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
-import { COMMON_LOCK_ADVICE, type Job } from '../../core/jobs/job.js';
+import { COMMON_LOCK_ADVICE, Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
@@ -44,8 +44,10 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     startup.join(this);
   }
 
+  /** @throws LockOptionsError if a job has no key */
   beforeInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
+    Job.requireKeys(classes.flatMap(({ methods }) => methods.flatMap(({ jobs }) => jobs)));
     this.jobs = classes.flatMap(jobInstancesOf);
     this.elections = classes.flatMap(({ election }) => election?.key ?? []);
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
@@ -142,7 +144,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
       const rival = this.elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
       if (rival === undefined) continue;
       // With separate keys alone, jobs that were meant to exclude each other would overlap.
-      const exclusion = other !== undefined && haveGivenKeys(one, other) ? ` ${COMMON_LOCK_ADVICE}.` : '';
+      const exclusion = other === undefined ? '' : ` ${COMMON_LOCK_ADVICE}.`;
       const fix =
         other?.job === one.job
           ? "They inherit one decorator, so add a property that distinguishes the classes to its key, as in 'sync:<this.region>'"
@@ -177,11 +179,7 @@ function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobIn
 function mayShare(one: JobInstance, other: JobInstance): boolean {
   const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
   const shareClaims = one.hasClaims && other.hasClaims;
-  return haveGivenKeys(one, other) && !shareTicks && !shareClaims;
-}
-
-function haveGivenKeys(one: JobInstance, other: JobInstance): boolean {
-  return one.job.givenKey !== undefined && other.job.givenKey !== undefined;
+  return !shareTicks && !shareClaims;
 }
 
 /** Provides one {@link JobRegistry} for an application, however many `LockModule`s it has. */

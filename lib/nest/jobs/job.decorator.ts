@@ -48,7 +48,7 @@ type RequiresPromise = <M extends (...args: never[]) => unknown>(
  * `jobSkipped` and logs a warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
  * It ends when the method's promise settles, so a method that returns none is a compile error.
  *
- * @param options the options, or only the key
+ * @param options the options, or only the key. Beside {@link OnOneInstance}, one of the two has the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
 export function WithoutOverlapping(

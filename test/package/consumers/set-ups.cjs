@@ -62,7 +62,7 @@ exports.specifySetUps = ({ afterAll, afterEach, beforeAll, describe, expect, tes
 
   test.each([
     ['@DistributedLock', DistributedLock('order:<orderId>')],
-    ['@OnOneInstance', OnOneInstance()],
+    ['@OnOneInstance', OnOneInstance('job')],
     ['@Idempotent', Idempotent('pay:<orderId>')],
   ])('a method with %s returns a deep mock', async (_title, decorator) => {
     const shop = createMock();

@@ -155,7 +155,7 @@ describe('a nested call without reentrant', () => {
 
   it('is skipped as an overlap if it is a job', async () => {
     class Reports {
-      @WithoutOverlapping()
+      @WithoutOverlapping('job')
       async send(): Promise<unknown> {
         return (await this.send()) ?? 'skipped';
       }

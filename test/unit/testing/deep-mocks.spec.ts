@@ -31,8 +31,8 @@ describe.each([
 ])('%s is an ordinary result', (_, create) => {
   it.each([
     ['@DistributedLock', DistributedLock('order')],
-    ['@OnOneInstance', OnOneInstance()],
-    ['@WithoutOverlapping', WithoutOverlapping()],
+    ['@OnOneInstance', OnOneInstance('job')],
+    ['@WithoutOverlapping', WithoutOverlapping('job')],
     ['@Idempotent', Idempotent('order')],
   ])('of %s', async (_, decorator) => {
     const mock = create();
@@ -67,7 +67,7 @@ describe.each([
   ['an Observable behind a Proxy', () => new Proxy(of(7), {})],
 ])('%s is a stream', (_, create) => {
   it('for a lock and for a job', async () => {
-    for (const decorator of [DistributedLock('order'), OnOneInstance()])
+    for (const decorator of [DistributedLock('order'), OnOneInstance('job')])
       await expect(returning(create(), decorator).save()).rejects.toThrow(/the method return(s|ed) a stream/);
   });
 

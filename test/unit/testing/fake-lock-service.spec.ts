@@ -138,7 +138,7 @@ describe('a named store', () => {
 
     @Idempotent('add', { store: 'records' })
     @DistributedLock('archive', { store: 'locks' })
-    @WithoutOverlapping({ store: 'jobs' })
+    @WithoutOverlapping({ key: 'job', store: 'jobs' })
     async add(): Promise<number> {
       return (this.runs += 1);
     }
