@@ -797,6 +797,30 @@ describe('at start-up', () => {
     expect(warnings).toEqual([]);
   });
 
+  describe.each([
+    ['@OnOneInstance', () => OnOneInstance('report')],
+    ['@WithoutOverlapping', () => WithoutOverlapping('report')],
+    ['a lock', () => DistributedLock('report', { onContended: 'skip' })],
+  ])('with %s', (_name, decorator) => {
+    it.each([NaN, undefined, '5m', 0, -1, 2 ** 31, Infinity])('@Interval(%p) is refused', async (period) => {
+      await expect(instance('a', [jobWith(Interval('sync', period as number), decorator())])).rejects.toThrow(
+        /@Interval\(\) on Report\.run: the delay is .* every millisecond/,
+      );
+    });
+
+    it.each([NaN, 2 ** 31])('@Timeout(%p) is refused', async (delay) => {
+      await expect(instance('a', [jobWith(Timeout(delay), decorator())])).rejects.toThrow('the method at once');
+    });
+
+    it.each([
+      ['the longest interval', () => Interval(2 ** 31 - 1)],
+      ['digits from the environment', () => Interval('sync', '60000' as never)],
+      ['a timeout of 0', () => Timeout(0)],
+    ])('%s is accepted', async (_timer, timer) => {
+      expect(await instance('a', [jobWith(timer(), decorator())])).toHaveProperty('get');
+    });
+  });
+
   it('@OnOneInstance without a schedule is refused', async () => {
     await expect(instance('a', [jobWith(OnOneInstance('Report.run'))])).rejects.toThrow('no tick to claim');
   });

@@ -3,9 +3,10 @@ import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core
 import { LockOptionsError } from '../../core/errors/index.js';
 import { COMMON_LOCK_ADVICE, Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
-import { isScheduled } from '../jobs/schedule-internals.js';
+import { checkTimer, isScheduled } from '../jobs/schedule-internals.js';
 import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { locksOf } from '../lock-metadata.js';
 import { RunOnce } from '../run-once.js';
 import { runtimeRefOf } from '../runtime-ref.js';
 import { decoratedClasses, type DecoratedClass, type Registration } from './decorated-classes.js';
@@ -44,10 +45,14 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     startup.join(this);
   }
 
-  /** @throws LockOptionsError if a job has no key */
+  /** @throws LockOptionsError if a job has no key, or a timer has a delay that Node cannot use */
   beforeInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
     Job.requireKeys(classes.flatMap(({ methods }) => methods.flatMap(({ jobs }) => jobs)));
+    for (const { type, methods } of classes) {
+      for (const { name, method, jobs } of methods)
+        if (jobs.length > 0 || locksOf(method).length > 0) checkTimer(method, `${type.name}.${name}`);
+    }
     this.jobs = classes.flatMap(jobInstancesOf);
     this.elections = classes.flatMap(({ election }) => election?.key ?? []);
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));

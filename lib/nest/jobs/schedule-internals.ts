@@ -3,7 +3,9 @@
 import 'reflect-metadata';
 import type { DiscoveryService } from '@nestjs/core';
 import type { CronJobLike } from '../../core/jobs/cron-internals.js';
-import { rules } from '../../core/options/index.js';
+import { optionError, rules } from '../../core/options/index.js';
+import { MAX_TIMEOUT_MS } from '../../utils/clock.js';
+import { show } from '../../utils/show.js';
 
 const CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
 const TIMER_OPTIONS = { interval: 'SCHEDULE_INTERVAL_OPTIONS', timeout: 'SCHEDULE_TIMEOUT_OPTIONS' } as const;
@@ -49,6 +51,32 @@ interface ScheduleExplorer {
  */
 export function isScheduled(method: object): boolean {
   return [TYPE, NAME, CRON_OPTIONS, ...Object.values(TIMER_OPTIONS)].some((key) => Reflect.hasMetadata(key, method));
+}
+
+/**
+ * Node replaces a delay that it cannot use with 1 ms, and each call of a job or a locked method is a request to the
+ * store.
+ *
+ * @param label `Class.method`
+ * @throws LockOptionsError if the method has `@Interval()` or `@Timeout()` with such a delay
+ */
+export function checkTimer(method: object, label: string): void {
+  for (const [decorator, key, min, effect] of [
+    ['@Interval()', TIMER_OPTIONS.interval, 1, 'every millisecond'],
+    ['@Timeout()', TIMER_OPTIONS.timeout, -Infinity, 'at once'],
+  ] as const) {
+    const options = Reflect.getMetadata(key, method) as { readonly timeout: unknown } | undefined;
+    const delay = Number(options?.timeout);
+    if (options === undefined || (delay >= min && delay <= MAX_TIMEOUT_MS)) continue;
+    const fix =
+      delay > MAX_TIMEOUT_MS
+        ? `A timer lasts at most ${MAX_TIMEOUT_MS} ms (24 days). For more, use @Cron()`
+        : 'Pass a positive number of milliseconds. If it comes from the environment, set it before the class is imported';
+    throw optionError(
+      `${decorator} on ${label}`,
+      `the delay is ${show(options.timeout)}, so Node would call the method ${effect}. ${fix}`,
+    );
+  }
 }
 
 /**
