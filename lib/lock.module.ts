@@ -15,6 +15,7 @@ import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discover
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
 import { LockExplorer } from './nest/discovery/lock-explorer.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
+import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from './nest/module-providers.js';
@@ -65,7 +66,8 @@ function configuredProviders(): Provider[] {
     provideRef(LockRuntimeRef),
     {
       provide: LockRuntime,
-      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder],
+      // LazyModules can refuse the module, and must do so before a store is open.
+      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder, LazyModules],
       useFactory: (options: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown, binder: InterceptorBinder) =>
         ref.start(() => start(options, ref, shutdown, binder)),
     },
@@ -78,6 +80,7 @@ function configuredProviders(): Provider[] {
     { provide: LockService, useExisting: CONFIGURED_SERVICE },
     requireSingletonOptions('LockModule', LOCK_MODULE_OPTIONS),
     LockExplorer,
+    LazyModules,
     LeaderElections,
   ];
 }

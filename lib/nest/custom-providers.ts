@@ -77,7 +77,7 @@ function providersOf({ modules }: Application) {
 }
 
 /** From Nest 10.4.15 to 11.0.0, reading the instance of a provider that has failed overflows the stack. */
-function instanceOf(provider: { readonly instance: unknown }): unknown {
+export function instanceOf(provider: { readonly instance: unknown }): unknown {
   try {
     return provider.instance;
   } catch {

@@ -4,6 +4,7 @@ import { EXCLUSIVE } from '../../core/contract/index.js';
 import { optionError, type ResolvedLockOptions } from '../../core/options/index.js';
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
+import { electionCallSite } from '../leaders/leader-election.decorator.js';
 import { Shutdown } from '../lifecycle.module.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { refuseContractHandler } from '../method-decorator.js';
@@ -42,7 +43,13 @@ export class LockExplorer implements OnModuleInit {
     }
   }
 
-  private check({ type, methods }: DecoratedClass): void {
+  private check({ type, methods, election, registrations }: DecoratedClass): void {
+    if (election !== undefined && registrations.length === 0) {
+      throw optionError(
+        electionCallSite(election, type),
+        'the class is not a provider, and a guard, pipe, interceptor, filter or middleware cannot lead. Move the decorator and its hooks to a provider',
+      );
+    }
     for (const { name, method, jobs } of methods) {
       for (const job of jobs) {
         refuseContractHandler(type.prototype, name, method, `The job ${job.name}`);

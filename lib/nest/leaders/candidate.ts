@@ -5,6 +5,7 @@ import { LockLostError, LockShutdownError } from '../../core/errors/index.js';
 import { Campaign } from '../../core/runtime/campaign.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
+import { consume } from './hook-result.js';
 import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
 
 /** A provider that takes part in an election. */
@@ -30,10 +31,11 @@ export class Candidate {
 
   /** Adds a provider, unless it was already added under another injection token. */
   add(participant: Participant): void {
-    // With Nest's `instrument` option, each token has its own Proxy. A marker property identifies the shared target.
-    if (!Object.hasOwn(participant, IDENTITY)) Reflect.defineProperty(participant, IDENTITY, { value: Symbol() });
-    const identity: unknown = Reflect.get(participant, IDENTITY) ?? participant;
-    if (!this.#participants.has(identity)) this.#participants.set(identity, participant);
+    if (!this.has(participant)) this.#participants.set(identityOf(participant), participant);
+  }
+
+  has(participant: Participant): boolean {
+    return this.#participants.has(identityOf(participant));
   }
 
   /** Campaigns again after each term, until the application shuts down. Never rejects. */
@@ -70,9 +72,9 @@ export class Candidate {
   async #runHooks(participant: Participant, lock: Lock, stepDown: () => void): Promise<void> {
     // An earlier participant may already have stepped down.
     if (lock.signal.aborted) return;
-    const call = async (hook: keyof Participant): Promise<void> => {
+    const call = async (hook: keyof Participant, signal?: AbortSignal): Promise<void> => {
       try {
-        await participant[hook]?.(lock);
+        await consume(await participant[hook]?.(lock), signal);
       } catch (error) {
         if (isCancellation(error, lock)) return;
         const consequence = lock.signal.aborted ? '' : ', so this instance steps down';
@@ -85,8 +87,14 @@ export class Candidate {
       const notify = AsyncResource.bind(() => resolve(call('onLeadershipLost')));
       onAbort(lock.signal, notify);
     });
-    await Promise.all([call('onLeadershipAcquired'), notified]);
+    await Promise.all([call('onLeadershipAcquired', lock.signal), notified]);
   }
+}
+
+/** With Nest's `instrument` option, each token has its own Proxy. A marker property identifies the shared target. */
+function identityOf(participant: Participant): unknown {
+  if (!Object.hasOwn(participant, IDENTITY)) Reflect.defineProperty(participant, IDENTITY, { value: Symbol() });
+  return Reflect.get(participant, IDENTITY) ?? participant;
 }
 
 /** Returns whether an error merely reports that work was cancelled because the term ended. */
