@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { Inject, Injectable, UseInterceptors, type Provider } from '@nestjs/common';
+import { LazyModuleLoader } from '@nestjs/core';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
@@ -135,6 +136,24 @@ describe('a scheduled method with a lock', () => {
     const Job = jobWith(cron(), lock());
     await expect(start({ provide: 'job', useFactory: () => new Job() }, memoryStore())).rejects.toThrow(REFUSAL);
     await expect(start(class Heir extends Job {}, memoryStore())).rejects.toThrow("@OnOneInstance('report:Heir.run')");
+  });
+
+  describe('in a lazy module', () => {
+    const loaderOf = (job: Provider): Provider => ({
+      provide: 'loader',
+      inject: [LazyModuleLoader],
+      useFactory: (loader: LazyModuleLoader) => ({
+        onModuleInit: () => loader.load(() => ({ module: class Lazy {}, providers: [job] })),
+      }),
+    });
+
+    it.each<[string, MethodDecorator, RegExp]>([
+      ['a plain lock', lock(), REFUSAL],
+      ['@OnOneInstance()', OnOneInstance('job'), /Job\.run: its module was loaded during onModuleInit\(\)/],
+    ])('that onModuleInit() loads is refused with %s', async (_, decorator, refusal) => {
+      const starting = start(loaderOf(jobWith(cron(), decorator)), memoryStore());
+      await expect(starting.then(() => 'started')).rejects.toThrow(refusal);
+    });
   });
 
   it("is advised to claim its ticks in the lock's store, because the default one may not be shared", async () => {

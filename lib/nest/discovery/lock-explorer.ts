@@ -5,7 +5,7 @@ import { optionError, type ResolvedLockOptions } from '../../core/options/index.
 import { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { isScheduled } from '../jobs/schedule-internals.js';
 import { electionCallSite } from '../leaders/leader-election.decorator.js';
-import { Shutdown } from '../lifecycle.module.js';
+import { Shutdown, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { locksOf, type LockMetadata } from '../lock-metadata.js';
 import { refuseContractHandler } from '../method-decorator.js';
 import { refuseGrpcStream } from '../nest-internals.js';
@@ -18,13 +18,22 @@ import { requireSharedStores } from './shared-stores.js';
  * Validates decorated methods at start-up against the module's configuration, which is unknown when a class is defined.
  */
 @Injectable()
-export class LockExplorer implements OnModuleInit {
+export class LockExplorer implements OnModuleInit, StartupParticipant {
+  private initialTypes: ReadonlySet<unknown> = new Set();
+
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
     @Inject(LockRuntime) private readonly runtime: LockRuntime,
     @Inject(Shutdown) private readonly shutdown: Shutdown,
-  ) {}
+    @Inject(Startup) startup: Startup,
+  ) {
+    startup.join(this);
+  }
+
+  beforeInit(): void {
+    this.initialTypes = new Set([...decoratedClasses(this.discovery, this.scanner)].map(({ type }) => type));
+  }
 
   /**
    * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
@@ -40,6 +49,23 @@ export class LockExplorer implements OnModuleInit {
       // Nest does not close an application that failed to start, and open connections would keep the process alive.
       await this.shutdown.closeAtOnce();
       throw error;
+    }
+  }
+
+  /**
+   * Checks the lazy modules that an `onModuleInit()` has loaded. Whether the scheduler sees those depends on the order
+   * of the hooks, and it is too late to claim their ticks.
+   */
+  afterInit(): void {
+    for (const decorated of decoratedClasses(this.discovery, this.scanner)) {
+      if (this.initialTypes.has(decorated.type)) continue;
+      this.check(decorated);
+      const late = decorated.methods.find(({ method, jobs }) => jobs.length > 0 && isScheduled(method));
+      if (late === undefined) continue;
+      throw optionError(
+        `The job ${decorated.type.name}.${late.name}`,
+        'its module was loaded during onModuleInit(), so it would run on every instance, or on none. Import the module instead, or load it before init()',
+      );
     }
   }
 
