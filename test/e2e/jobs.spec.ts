@@ -770,10 +770,17 @@ describe('at start-up', () => {
     );
   });
 
-  it('a session store logs one warning about its claims', async () => {
+  it('a store whose claims end with their session is refused, unless that is accepted', async () => {
     locks = testLocks({ guarantees: { expiry: 'session' } });
-    await instance('a', [Report, jobWith(Cron(EVERY_MINUTE), OnOneInstance('Report.run'))]);
-    expect(warnings).toEqual([expect.stringContaining('ends with the session')]);
+    const refusal = /can run that tick again\. To accept that, pass allowDataLoss: true/;
+    await expect(instance('a', [Report])).rejects.toThrow(refusal);
+    const app = await instance('b', [jobWith(cron(), WithoutOverlapping('report'))]);
+    await expect(app.get(LockService).runJob('export', { tick: new Date() }, () => 'ran')).rejects.toThrow(refusal);
+    await app.close();
+
+    await pair(Report, { store: storeWith({ allowDataLoss: true }) });
+    await elapse(MINUTE);
+    expect({ runs, warnings }).toEqual({ runs: ['a'], warnings: [] });
   });
 
   it("with guarantee: 'correctness', the advice on a session store can be followed", async () => {
@@ -788,10 +795,9 @@ describe('at start-up', () => {
         guarantee,
       });
 
-    await start('default', 'correctness');
-    expect(warnings.splice(0)).toEqual([
-      expect.stringMatching(/move guarantee: 'correctness' from the module to the locks.*, and give jobs a Redis/),
-    ]);
+    await expect(start('default', 'correctness')).rejects.toThrow(
+      /move guarantee: 'correctness' from the module to the locks.*, and set the job's store/,
+    );
     await expect(start('jobs', 'correctness')).rejects.toThrow('for a job or @LeaderElection(), in the module');
     await start('jobs', undefined);
     expect(warnings).toEqual([]);

@@ -314,7 +314,7 @@ export interface LockStore {
    * without. A call whose `wait` ends before its reply gets that much more time, once.
    */
   readonly replyDelay?: number | undefined;
-  /** For a store whose locks end with a session: whether `minHold` is allowed, although it can end early. */
+  /** For a store whose locks end with a session: whether `minHold` and claims are allowed, which can end early. */
   readonly allowDataLoss?: boolean | undefined;
 
   /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */

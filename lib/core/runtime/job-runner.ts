@@ -1,7 +1,7 @@
-import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
 import type { Backend } from '../engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
 import type { JobSettings } from '../jobs/job.js';
+import { requireJobSupport } from '../jobs/store-support.js';
 import { claimKey, type Tick } from '../jobs/tick.js';
 import { UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
@@ -18,7 +18,6 @@ export interface ScheduledRun {
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
-  readonly #warned = new Set<Backend>();
   readonly #runsWithoutLock = new Set<LockEventSubject>();
 
   /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
@@ -28,26 +27,14 @@ export class JobRunner {
   ) {}
 
   /**
-   * Returns the job's store, and warns once if its claims can end early.
+   * Returns the job's store.
    *
    * @throws LockOptionsError if the store is missing or unsuitable
    */
   check(job: Omit<JobSettings, 'key'>): Backend {
     const { runtime } = this;
     const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
-    if (job.onOneInstance === undefined || !runtime.defaults.enabled) return backend;
-    if (backend.store.guarantees.expiry === 'session' && !this.#warned.has(backend)) {
-      this.#warned.add(backend);
-      // With 'correctness', the module refuses Redis and SQL stores, and a job cannot override the guarantee.
-      const firstStep =
-        runtime.defaults.guarantee === 'correctness'
-          ? "move guarantee: 'correctness' from the module to the locks that need it, and "
-          : '';
-      const warning =
-        "the claim of a job's tick ends with the session that made it. If an instance stops or disconnects just after a " +
-        `tick, one whose clock is behind can run that tick again. To rule this out, ${firstStep}give jobs a Redis store or an SQL store. ${BEFORE_CHANGING_STORE}.`;
-      runtime.engine.events.emit('storeWarning', { store: backend.name, warning });
-    }
+    if (job.onOneInstance !== undefined && runtime.defaults.enabled) requireJobSupport(backend, runtime.defaults, job);
     return backend;
   }
 

@@ -57,6 +57,7 @@ export async function createStore(config: StoreConfig, shortSessions = true): Pr
     case 'zookeeper':
       return zookeeperStore({
         connectionString: config.urls.join(','),
+        allowDataLoss: true, // for jobs
         ...(shortSessions && { sessionTimeout: '2s', tickTime: '500ms' }),
       });
     case 'sqlite':

@@ -39,8 +39,8 @@ function storeAt(url: string): LockStore {
   if (url.startsWith('mongodb')) return mongodbStore({ url });
   // Debian's etcd is a version that can revoke live leases.
   if (url.startsWith('http')) return etcdStore({ hosts: url, allowDataLoss: true });
-  // ZooKeeper locks expire with the session, regardless of their ttl.
+  // ZooKeeper locks expire with the session, regardless of their ttl, and so do the claims of the cron scenario.
   if (url.startsWith('zookeeper:'))
-    return zookeeperStore({ connectionString: new URL(url).host, sessionTimeout: LOCK_TTL_MS });
+    return zookeeperStore({ connectionString: new URL(url).host, sessionTimeout: LOCK_TTL_MS, allowDataLoss: true });
   return createStore(url);
 }

@@ -1,0 +1,22 @@
+import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
+import type { LockStore } from '../contract/index.js';
+import { optionError, type ResolvedLockOptions } from '../options/index.js';
+import type { JobSettings } from './job.js';
+
+/** @throws LockOptionsError if the store can forget which ticks of the job have run */
+export function requireJobSupport(
+  { name, store }: { readonly name: string; readonly store: LockStore },
+  { guarantee }: Pick<ResolvedLockOptions, 'guarantee'>,
+  job: Pick<JobSettings, 'name' | 'onOneInstance'>,
+): void {
+  if (store.guarantees.expiry !== 'session' || store.allowDataLoss) return;
+  // With 'correctness', the module refuses Redis and SQL stores, and a job cannot override the guarantee.
+  const firstStep =
+    guarantee === 'correctness' ? "move guarantee: 'correctness' from the module to the locks that need it, and " : '';
+  throw optionError(
+    job.name,
+    `the store "${name}" (${store.name}) deletes the claim of a tick when its instance stops or disconnects, so one whose clock is behind ` +
+      `can run that tick again. To accept that, pass allowDataLoss: true to ${store.name}Store(). Otherwise ${firstStep}` +
+      `set the job's store to one with leases, such as redisStore() or postgresStore(). ${BEFORE_CHANGING_STORE}`,
+  );
+}
