@@ -15,6 +15,7 @@ import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discover
 import { LockJobsModule } from './nest/discovery/jobs.module.js';
 import { LockExplorer } from './nest/discovery/lock-explorer.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
+import { InstanceStatus } from './nest/jobs/instance-status.js';
 import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
@@ -67,9 +68,8 @@ function configuredProviders(): Provider[] {
     {
       provide: LockRuntime,
       // LazyModules can refuse the module, and must do so before a store is open.
-      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder, LazyModules],
-      useFactory: (options: LockModuleOptions, ref: LockRuntimeRef, shutdown: Shutdown, binder: InterceptorBinder) =>
-        ref.start(() => start(options, ref, shutdown, binder)),
+      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder, InstanceStatus, LazyModules],
+      useFactory: (...args: Parameters<typeof start>) => args[1].start(() => start(...args)),
     },
     {
       provide: CONFIGURED_SERVICE,
@@ -90,11 +90,13 @@ async function start(
   ref: LockRuntimeRef,
   shutdown: Shutdown,
   binder: InterceptorBinder,
+  status: InstanceStatus,
 ): Promise<LockRuntime> {
   const options = resolveModuleOptions(given);
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
+  runtime.jobs.headStart.state = () => status.state;
   if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);
   shutdown.join({
     module: 'LockModule',

@@ -1,4 +1,5 @@
 import { inBackground } from './async-context.js';
+import { onAbort } from './cancellation.js';
 
 export interface Timer {
   /** Cancels the timer. Has no effect after it has fired. */
@@ -52,9 +53,25 @@ export const systemClock: Clock = {
   after: (delay, callback, keepAlive = false) => inBackground(() => new SystemTimer(delay, callback, keepAlive)),
 };
 
-/** Resolves after `delay` ms on `clock`. It keeps the process alive unless `keepAlive` is `false`. */
-export function sleep(clock: Clock, delay: number, { keepAlive = true } = {}): Promise<void> {
-  return new Promise((resolve) => void clock.after(delay, resolve, keepAlive));
+/**
+ * Resolves after `delay` ms on `clock`, or as soon as `until` aborts. It keeps the process alive unless `keepAlive` is
+ * `false`.
+ */
+export function sleep(
+  clock: Clock,
+  delay: number,
+  { keepAlive = true, until }: { readonly keepAlive?: boolean; readonly until?: AbortSignal } = {},
+): Promise<void> {
+  return new Promise((resolve) => {
+    if (until?.aborted) return resolve();
+    const wake = (): void => {
+      timer.cancel();
+      stopListening?.();
+      resolve();
+    };
+    const timer = clock.after(delay, wake, keepAlive);
+    const stopListening = until && onAbort(until, wake);
+  });
 }
 
 /**

@@ -4,6 +4,7 @@ import type { JobSettings } from '../jobs/job.js';
 import { requireJobSupport } from '../jobs/store-support.js';
 import { claimKey, type Tick } from '../jobs/tick.js';
 import { UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
+import { HeadStart } from './head-start.js';
 import type { LockRuntime } from './lock-runtime.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
@@ -18,13 +19,16 @@ export interface ScheduledRun {
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
 export class JobRunner {
+  readonly headStart: HeadStart;
   readonly #runsWithoutLock = new Set<LockEventSubject>();
 
   /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
   constructor(
     private readonly runtime: LockRuntime,
     private readonly wallClock: () => number,
-  ) {}
+  ) {
+    this.headStart = new HeadStart(runtime.engine, wallClock);
+  }
 
   /**
    * Returns the job's store.
@@ -49,13 +53,14 @@ export class JobRunner {
     const backend = this.check(job);
     // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
     // instances from running the tick.
-    const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
+    const { isNested } = engine;
+    const isStopping = (): boolean => engine.shutdownAnnounced.aborted && !isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
     return engine.runTask(describe(job), async (isInterrupted) => {
-      const skip: Skip | undefined = isStopping
+      const skip: Skip | undefined = isStopping()
         ? { reason: 'shutdown' }
-        : await this.#claim(backend, job, tick, isInterrupted);
+        : await this.#claim(backend, job, tick, { isStopping, isInterrupted });
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
@@ -107,12 +112,14 @@ export class JobRunner {
     backend: Backend,
     job: JobSettings,
     tick: Tick,
-    isInterrupted: () => boolean,
+    { isStopping, isInterrupted }: Record<'isStopping' | 'isInterrupted', () => boolean>,
   ): Promise<Skip | undefined> {
     if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
     const { maxClockSkew } = job.onOneInstance;
     const deadline = deadlineOf(tick, job.onOneInstance);
     const isOverdue = (): boolean => this.wallClock() >= deadline;
+    await this.headStart.give(backend, job, tick);
+    if (isStopping()) return { reason: 'shutdown' };
     if (isOverdue()) return { reason: 'late' };
 
     // The claim lasts until the deadline has passed on the slowest clock.
@@ -125,6 +132,7 @@ export class JobRunner {
       isOverdue,
       isInterrupted,
     });
+    this.headStart.record(job, claim.won);
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
     return isOverdue() ? { reason: 'late' } : undefined;

@@ -3,6 +3,7 @@ import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core
 import { LockOptionsError } from '../../core/errors/index.js';
 import { COMMON_LOCK_ADVICE, Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
+import { InstanceStatus } from '../jobs/instance-status.js';
 import { checkTimer, isScheduled } from '../jobs/schedule-internals.js';
 import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
@@ -188,5 +189,9 @@ function mayShare(one: JobInstance, other: JobInstance): boolean {
 }
 
 /** Provides one {@link JobRegistry} for an application, however many `LockModule`s it has. */
-@Module({ imports: [DiscoveryModule, LockLifecycleModule], providers: [JobRegistry], exports: [JobRegistry] })
+@Module({
+  imports: [DiscoveryModule, LockLifecycleModule],
+  providers: [JobRegistry, InstanceStatus],
+  exports: [JobRegistry, InstanceStatus],
+})
 export class LockJobsModule {}
