@@ -38,6 +38,7 @@ export type { ResumeOptions } from './core/runtime/lock-runtime.js';
 // Jobs and leaders
 export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorator.js';
 export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/jobs/job.js';
+export type { CurrentTick } from './core/runtime/job-run.js';
 export type { CronJobLike } from './core/jobs/cron-internals.js';
 export {
   LeaderElection,

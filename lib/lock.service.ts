@@ -14,6 +14,7 @@ import {
 } from './core/options/index.js';
 import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
+import { currentTick, type CurrentTick } from './core/runtime/job-run.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
 import { checkLock } from './nest/transactions/unsafe-calls.js';
@@ -120,6 +121,9 @@ export class LockService {
    * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at
    * run time. In a `CronJob` that you create yourself, catch its errors: not every version of `cron` handles them.
    *
+   * With `catchUp` or `retries`, `body` also runs for earlier ticks and for retries, which {@link currentTick} tells
+   * apart. The call then ends when its tick has succeeded or has no retry left, or when a shutdown begins.
+   *
    * @returns the result of `body`, or `undefined` if this instance skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
    * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
@@ -127,9 +131,14 @@ export class LockService {
    */
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
-    const { job, tick } = readJobCall(key, given);
+    const { job, ...due } = readJobCall(key, given);
     const { jobs } = this.runtime;
-    return jobs.runTick(job, tick, (scheduled) => jobs.run(job, scheduled, refusingStreams(run, 'runJob()')));
+    return jobs.runTick(job, due, (scheduled) => jobs.run(job, scheduled, refusingStreams(run, 'runJob()')));
+  }
+
+  /** Returns the tick for which the current async call chain runs a job, or `undefined` outside a scheduled run. */
+  currentTick(): CurrentTick | undefined {
+    return currentTick.get();
   }
 
   /**

@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
-import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
+import { CLAIM_PREFIX } from '../core/jobs/tick.js';
 import {
   canonicalKey,
   checkLength,
@@ -18,15 +18,16 @@ import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
+import { jobsCommand } from './jobs-command.js';
 import { recordCommand } from './record-commands.js';
 import { recordsFromUrl, storeFromUrl } from './store-from-url.js';
-import { aligned, explainOpenError, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
+import { aligned, explainOpenError, json, nothingFound, print, prompt, quoted, refusePattern } from './terminal.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 
 Commands:
   list [PREFIX]   list the held keys and their holders. PREFIX can end with *
-  jobs            list the jobs whose last tick is still claimed, with the instance that claimed it
+  jobs            list the jobs whose last tick is still claimed, and the last success and backlog of durable jobs
   inspect KEY     show the holder of a key
   release KEY     force-release a key, after confirmation
   record KEY      show the idempotency record of a key
@@ -54,8 +55,6 @@ Options of schema:
   --table NAME    the table option of the feature
   --schema NAME   postgres: the schema option of the feature
   --grant ROLE    also grant this role the privileges that it needs. On MySQL, USER or USER@HOST`;
-
-const MAX_CLAIMS = 100_000;
 
 class UsageError extends Error {}
 
@@ -128,7 +127,7 @@ async function main(args: string[]): Promise<number> {
   const locks = await createLockService({ store, logger: false, startupTimeout: 0 }).catch(explainOpenError);
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit }, values.json);
-    if (command === 'jobs') return await jobs(locks, values.json);
+    if (command === 'jobs') return await jobsCommand(locks, values.json);
     const found = await inspect(locks, key);
     if (found === undefined) {
       await refuseOtherSpelling(locks, command, key);
@@ -203,41 +202,6 @@ async function list(
   if (asJson) return print(json(keys.map(shown)));
   if (keys.length === 0) return print(nothingFound(locks, `No key is held.${hintFor(withoutWildcard(prefix))}`));
   return print(tableOf(keys));
-}
-
-/** Shows the newest claim of each job. A store knows neither older ticks nor schedules. */
-async function jobs(locks: LockService, asJson: boolean): Promise<number> {
-  const { runtime } = locks;
-  const claims = await runtime.engine.list(runtime.backend(undefined, 'jobs'), {
-    prefix: CLAIM_PREFIX,
-    limit: MAX_CLAIMS,
-  });
-  if (claims.length === MAX_CLAIMS)
-    console.error(`Only ${MAX_CLAIMS} claims were read, so jobs and ticks may be missing.`);
-  const ticks = claims
-    .map(({ key, label }) => ({ ...parseClaimKey(key), instance: label ?? null }))
-    .sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
-  const rows = [...new Map(ticks.map((tick) => [tick.jobKey, tick])).values()]
-    .sort((a, b) => (a.jobKey < b.jobKey ? -1 : 1))
-    .map(({ jobKey, time, instance }) => ({
-      job: jobKey,
-      lastTick: time === undefined ? 'start-up' : new Date(time).toISOString(),
-      instance,
-    }));
-  if (asJson) return print(json(rows));
-  if (rows.length === 0)
-    return print(nothingFound(locks, 'No tick is claimed. A claim expires after maxDelay + maxClockSkew.'));
-  return print(
-    aligned([
-      ['JOB', 'LAST TICK', 'INSTANCE'],
-      ...rows.map(({ job, lastTick, instance }) => [printable(job), lastTick, printable(instance ?? '-')]),
-    ]),
-  );
-}
-
-function nothingFound({ runtime }: LockService, result: string): string {
-  const { store } = runtime.backend(undefined, 'the command');
-  return `${result}\n${storeLine(store)}\nThis command reads only locks. For an idempotency record, use: record KEY.`;
 }
 
 /**

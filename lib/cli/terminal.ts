@@ -5,6 +5,7 @@ import type { LockStore, RecordStore } from '../core/contract/index.js';
 import { describeStore } from '../core/engine/backend/named-store.js';
 import { LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { isPattern } from '../core/keys/index.js';
+import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 
@@ -55,6 +56,11 @@ function isMissingClient({ cause }: LockOptionsError): boolean {
 /** Names the namespace, because a wrong prefix or database gives the same result as an empty store. */
 export function storeLine(store: LockStore | RecordStore): string {
   return `The store is: ${describeStore(store)}. Compare that with the application's start-up log.`;
+}
+
+export function nothingFound({ runtime }: LockService, result: string): string {
+  const { store } = runtime.backend(undefined, 'the command');
+  return `${result}\n${storeLine(store)}\nThis command reads only locks. For an idempotency record, use: record KEY.`;
 }
 
 /** Quotes an argument, which may be an address that lacks its `--url`. */

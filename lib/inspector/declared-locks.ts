@@ -1,6 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
+import { runKey } from '../core/jobs/cursor.js';
 import { canonicalKey } from '../core/keys/index.js';
 import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
@@ -32,7 +33,10 @@ export class DeclaredLocks implements OnModuleInit {
     for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
       if (election !== undefined) this.addElection(election);
       for (const { jobs, method } of methods) {
-        for (const job of jobs) this.templates.add(job.template);
+        for (const { template, durable } of jobs) {
+          this.templates.add(template);
+          if (durable !== undefined) this.templates.add(runKey(template));
+        }
         for (const { options } of locksOf(method))
           [options.template ?? []].flat().forEach((each) => this.templates.add(each));
       }

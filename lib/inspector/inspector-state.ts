@@ -3,6 +3,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { modeOf, type LockMode } from '../core/contract/index.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import type { LockHolder, LockInspection } from '../core/runtime/inspection.js';
+import type { JobProgress } from './job-progress.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 
@@ -78,8 +79,10 @@ export interface ShownJob {
   readonly lastTick: LastTick | null;
   /** `null` if the instance does not schedule the job, or the job is named at run time. */
   readonly nextTick: number | null;
-  /** The instance that is running the job. Set only for jobs with `@WithoutOverlapping`. */
+  /** The instance that is running the job. Set only for jobs that hold a lock during a run. */
   readonly running?: ShownHolder | null;
+  /** Set only for durable jobs. */
+  readonly progress?: JobProgress;
 }
 
 /**

@@ -1,6 +1,7 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
+import { runKey } from '../core/jobs/cursor.js';
 import { searchAsTyped, withoutWildcard } from '../core/keys/index.js';
 import type { LockInspection } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
@@ -20,6 +21,7 @@ import {
   type Unavailable,
 } from './inspector-state.js';
 import { JobHistory } from './job-history.js';
+import { progressOf } from './job-progress.js';
 import { MINUTES, RecentEvents } from './recent-events.js';
 
 /** The largest `limit` that `LockService.list()` accepts. */
@@ -212,12 +214,18 @@ export class InspectorService {
   }
 
   private jobs(): Promise<ShownJob[]> {
-    const jobs = this.history.list().map(async ({ key, job, lastTick, nextTick }) => ({
-      name: this.settings.showKeys || job !== undefined ? key : `hidden ${hashOf(key)}`,
-      lastTick: lastTick ?? null,
-      nextTick: nextTick ?? null,
-      ...(job?.withoutOverlapping && { running: await this.holder(key, job.store) }),
-    }));
+    const jobs = this.history.list().map(async (state) => {
+      const { key, store, job, lastTick, nextTick } = state;
+      const progress = await progressOf(this.locks.runtime, state);
+      const locked = progress === undefined ? job?.withoutOverlapping && key : runKey(key);
+      return {
+        name: this.settings.showKeys || job !== undefined ? key : `hidden ${hashOf(key)}`,
+        lastTick: lastTick ?? null,
+        nextTick: nextTick ?? null,
+        ...(locked && { running: await this.holder(locked, store) }),
+        ...(progress && { progress }),
+      };
+    });
     return Promise.all(jobs);
   }
 

@@ -1,8 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEvents } from '../core/engine/reporting/lock-events.js';
-import type { Job } from '../core/jobs/job.js';
 import { LockService } from '../lock.service.js';
-import { JobRegistry } from '../nest/discovery/jobs.module.js';
+import { JobRegistry, type ListedJob } from '../nest/discovery/jobs.module.js';
 import { RunOnce } from '../nest/run-once.js';
 
 /** Bounds the memory of an application that names jobs after its data. */
@@ -20,12 +19,11 @@ export interface LastTick {
   readonly overlapped: boolean;
 }
 
-interface JobState {
+/** A job of `runJob()` has none of the members of a decorated method. */
+export interface JobState extends Partial<ListedJob> {
   readonly key: string;
-  /** The decorated method, or `undefined` for a job of `runJob()`. */
-  readonly job?: Job;
+  readonly store: string | undefined;
   readonly lastTick: LastTick | undefined;
-  readonly nextTick?: number | undefined;
 }
 
 /**
@@ -36,7 +34,7 @@ interface JobState {
 export class JobHistory implements OnModuleInit {
   /** Whether jobs of `runJob()` were left out. */
   isTruncated = false;
-  private readonly lastTicks = new Map<string, LastTick>();
+  private readonly lastTicks = new Map<string, { readonly store: string; readonly lastTick: LastTick }>();
   private undeclared = 0;
 
   constructor(
@@ -59,24 +57,24 @@ export class JobHistory implements OnModuleInit {
       // Methods that share a key are shown as the one whose tick is next.
       const other = jobs.get(each.key);
       if (other === undefined || (each.nextTick ?? Infinity) < (other.nextTick ?? Infinity))
-        jobs.set(each.key, { ...each, lastTick: this.lastTicks.get(each.key) });
+        jobs.set(each.key, { ...each, store: each.job.store, lastTick: this.lastTicks.get(each.key)?.lastTick });
     }
-    for (const [key, lastTick] of this.lastTicks) if (!jobs.has(key)) jobs.set(key, { key, lastTick });
+    for (const [key, seen] of this.lastTicks) if (!jobs.has(key)) jobs.set(key, { key, ...seen });
     return [...jobs.values()];
   }
 
   private record(
-    { key, scheduledAt: time }: LockEvents['jobStarted'],
+    { key, store, scheduledAt: time }: LockEvents['jobStarted'],
     instance: string | null,
     overlapped: boolean,
   ): void {
-    const last = this.lastTicks.get(key);
+    const last = this.lastTicks.get(key)?.lastTick;
     if (time === undefined || time < (last?.time ?? -Infinity)) return;
     if (last === undefined && !this.registry.has(key)) {
       this.isTruncated = this.undeclared === MAX_UNDECLARED_JOBS;
       if (this.isTruncated) return;
       this.undeclared += 1;
     }
-    this.lastTicks.set(key, { time, instance, overlapped });
+    this.lastTicks.set(key, { store, lastTick: { time, instance, overlapped } });
   }
 }

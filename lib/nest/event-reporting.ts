@@ -85,12 +85,13 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     else warn(`a kept lock of ${template ?? 'no template'}`, () => `${refused}: ${reason[transaction]}`);
   });
   const skippedAtShutdown = new Set<string>();
-  events.on('jobSkipped', ({ key, template, reason, holder = 'another instance' }) => {
+  events.on('jobSkipped', ({ key, template, reason, scheduledAt, holder = 'another instance' }) => {
     const explanation = {
       claimed: `${holder} has claimed this tick`,
       shutdown: 'the application is shutting down. Its ticks run only if another instance is up',
       overlap: `a run is still in progress on ${holder}. If runs can hang, see ${section('Preventing overlap', 'guides/jobs.md')}`,
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
+      expired: `its ticks that are older than catchUp will not run, starting with that of ${timeOf(scheduledAt)}`,
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;
     const job = template ?? key;
@@ -102,6 +103,19 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     } else {
       warn(`${reason} of ${template ?? 'no template'}`, () => line);
     }
+  });
+  events.on('jobDelayed', ({ key, template, scheduledAt, behind, holder }) => {
+    const line = () =>
+      `The tick of ${timeOf(scheduledAt)} of the job "${key}" waits for that of ${timeOf(behind)}, which ${holder} has not finished.`;
+    warn(`a delay of ${template ?? 'no template'}`, line);
+  });
+  events.on('jobFailed', ({ key, scheduledAt, attempt, error, willRetry }) => {
+    // The caller of any other run receives its error.
+    if (attempt === undefined) return;
+    const what = `Attempt ${attempt} of the job "${key}" for ${timeOf(scheduledAt)} failed`;
+    if (willRetry) write('warn', `${what}, and will be retried: ${describeCause(error)}`);
+    else
+      logger.error(printable(`${what}, and no retry is left: ${describeCause(error)}`), (error as Error | null)?.stack);
   });
   events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
   logListenerErrors(events, logger, 'lock');
@@ -137,6 +151,10 @@ function describeReach({ reach, survivesFailover }: StoreGuarantees): string {
   return survivesFailover
     ? 'Its locks survive a failover of the servers.'
     : 'Its locks may be lost in a failover of the servers.';
+}
+
+function timeOf(tick = 0): string {
+  return new Date(tick).toISOString();
 }
 
 function describeCause(cause: unknown): string {

@@ -10,6 +10,7 @@ export type {
 export { recordConformance } from './conformance/record-conformance.js';
 export { storeConformance } from './conformance/store-conformance.js';
 export { fakeLockService } from './fake-lock-service.js';
+export { fireTick } from './fire-tick.js';
 export { manualClock, type ManualClock } from './manual-clock.js';
 export { testIdempotency, type TestIdempotency } from './test-idempotency.js';
 export { testLocks } from './test-locks.js';

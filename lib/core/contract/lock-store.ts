@@ -316,6 +316,8 @@ export interface LockStore {
   readonly replyDelay?: number | undefined;
   /** For a store whose locks end with a session: whether `minHold` and claims are allowed, which can end early. */
   readonly allowDataLoss?: boolean | undefined;
+  /** Whether ordinary restarts can erase a lease. Durable jobs, which keep their progress in one, are then refused. */
+  readonly isVolatile?: boolean | undefined;
 
   /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */
   readonly warnings?: readonly string[];

@@ -11,6 +11,8 @@ const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
 interface ClaimRequest {
   readonly key: string;
+  /** Default: a random token. */
+  readonly owner?: string;
   readonly template: string | undefined;
   /** How long the store keeps the claim, in ms. */
   readonly ttl: number;
@@ -20,7 +22,9 @@ interface ClaimRequest {
   readonly isInterrupted: () => boolean;
 }
 
-type ClaimResult = { readonly won: true } | { readonly won: false; readonly holder: string | undefined };
+type ClaimResult =
+  | { readonly won: true }
+  | { readonly won: false; readonly holder: string | undefined; readonly owner: string | undefined };
 
 /**
  * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at
@@ -39,10 +43,12 @@ export class Claims {
    * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if a shutdown ends it
    *   first
    */
-  async claim(backend: Backend, { key, template, ttl, isOverdue, isInterrupted }: ClaimRequest): Promise<ClaimResult> {
+  async claim(
+    backend: Backend,
+    { key, owner = ownerToken(), template, ttl, isOverdue, isInterrupted }: ClaimRequest,
+  ): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
-    const owner = ownerToken();
     const { signal } = new AbortController();
     const request = { key, owner, label, ttl, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
 
@@ -93,7 +99,7 @@ export class Claims {
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
     }
-    return { won: false, holder: winner.label };
+    return { won: false, holder: winner.label, owner: winner.owner };
   }
 
   /**

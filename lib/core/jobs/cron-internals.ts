@@ -23,11 +23,11 @@ interface CronTime {
 const CRON_RESOLUTION_MS = 1_000;
 
 /**
- * The results of {@link searchBackwards}, by schedule and second. A search takes milliseconds, and thousands of jobs
- * can be due together, whether they share a `CronJob` or each has its own.
+ * The results of searches, by schedule, direction and second. A search takes milliseconds, and thousands of jobs can be
+ * due together, whether they share a `CronJob` or each has its own.
  */
-const previousTimes = new Map<string, number>();
-const MAX_PREVIOUS_TIMES = 1_000;
+const searchResults = new Map<string, number>();
+const MAX_SEARCH_RESULTS = 1_000;
 
 /**
  * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
@@ -36,6 +36,22 @@ const MAX_PREVIOUS_TIMES = 1_000;
  * @throws LockOptionsError for a version of `cron` that lacks the members
  */
 export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number): number {
+  return search(job, now, searchBackwards);
+}
+
+/**
+ * Returns the first scheduled time after `time`, in ms since the epoch, if there is one.
+ *
+ * @throws LockOptionsError as {@link previousCronTime} does
+ */
+export function cronTimeAfter(job: Pick<CronJobLike, 'cronTime'>, time: number): number | undefined {
+  const next = search(job, time, searchForwards);
+  return next > time ? next : undefined;
+}
+
+type NextAfter = (time: number) => number;
+
+function search(job: Pick<CronJobLike, 'cronTime'>, time: number, find: typeof searchForwards): number {
   const schedule = scheduleOf(job);
   if (schedule === undefined) {
     throw optionError(
@@ -45,25 +61,35 @@ export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number
   }
   if (typeof schedule.source !== 'string') return schedule.source.toMillis();
   // All properties, because the names of those that hold the time zone depend on the version of `cron`.
-  const id = JSON.stringify([Math.floor(now / CRON_RESOLUTION_MS), Object.entries(schedule)]);
-  const time = previousTimes.get(id) ?? searchBackwards(schedule, now);
-  if (previousTimes.size >= MAX_PREVIOUS_TIMES) previousTimes.clear();
-  previousTimes.set(id, time);
-  return time;
+  const second = Math.floor(time / CRON_RESOLUTION_MS);
+  const id = JSON.stringify([find === searchForwards, second, Object.entries(schedule)]);
+  const found = searchResults.get(id) ?? find(nextAfterIn(schedule), time);
+  if (searchResults.size >= MAX_SEARCH_RESULTS) searchResults.clear();
+  searchResults.set(id, found);
+  return found;
 }
 
-function searchBackwards(schedule: CronTime, now: number): number {
+function nextAfterIn(schedule: CronTime): NextAfter {
   // Times derived from `upcoming` keep the job's time zone or UTC offset.
   const upcoming = schedule.sendAt();
-  const nextAfter = (time: number): number =>
-    schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
+  return (time) => schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
+}
 
+function searchBackwards(nextAfter: NextAfter, now: number): number {
   // `cron` only searches forward, so this steps back until it passes a scheduled time.
   let lookBack = CRON_RESOLUTION_MS;
   while (nextAfter(now - lookBack) > now) lookBack *= 2;
   let last = nextAfter(now - lookBack);
   for (let next = nextAfter(last); last < next && next <= now; next = nextAfter(last)) last = next;
   return last;
+}
+
+function searchForwards(nextAfter: NextAfter, time: number): number {
+  // In the hour that repeats when the clocks go back, `cron` can return a time that has passed.
+  for (let ahead = 0; ; ahead = 2 * ahead || CRON_RESOLUTION_MS) {
+    const next = nextAfter(time + ahead);
+    if (next > time) return next;
+  }
 }
 
 /**

@@ -4,7 +4,7 @@ import { LockOptionsError } from '../errors/index.js';
 import { checkKey, checkText, declaredName, NameTemplate } from '../keys/index.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../options/index.js';
 import type { CronJobLike } from './cron-internals.js';
-import { cronTick, tickAt, type Tick } from './tick.js';
+import { cronTick, cronTimetable, tickAt, type ClaimLimits, type Tick, type Timetable } from './tick.js';
 
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
@@ -27,6 +27,18 @@ export interface OnOneInstanceOptions extends JobOptions {
    * `'1m'`.
    */
   readonly maxDelay?: Duration;
+  /**
+   * How old a tick that no instance has run may be, and still run. Such ticks run one at a time, oldest first, as soon
+   * as an instance is up. At least 1 s. Default: a missed tick does not run.
+   */
+  readonly catchUp?: Duration;
+  /**
+   * How many more times a tick runs, on any instance, if it throws or its process dies. Work that the failed run has
+   * done is then done again, so make it idempotent by `currentTick().scheduledAt`. Default: 0.
+   */
+  readonly retries?: number;
+  /** The time between a failure and its retry. Default: `'10s'`. */
+  readonly retryDelay?: Duration;
 }
 
 /** Options for `@WithoutOverlapping()`. */
@@ -41,7 +53,8 @@ export interface WithoutOverlappingOptions extends JobOptions {
 export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<WithoutOverlappingOptions, 'key'> {
   /**
    * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
-   * current time.
+   * current time. `catchUp` needs the `CronJob`. With `catchUp` or `retries`, that need not have fired yet: the call
+   * then runs what earlier ticks have left.
    */
   readonly tick: CronJobLike | Date;
   /**
@@ -59,18 +72,33 @@ export interface JobSettings {
   readonly key: string;
   readonly store: string | undefined;
   readonly template: string | undefined;
-  /** In ms. */
-  readonly onOneInstance: { readonly maxClockSkew: number; readonly maxDelay: number } | undefined;
+  readonly onOneInstance: ClaimLimits | undefined;
+  /** Set if the job has `catchUp` or `retries`. In ms. */
+  readonly durable:
+    { readonly catchUp: number | undefined; readonly retries: number; readonly retryDelay: number } | undefined;
   /** With the units that were given, because the lock reads them again. */
   readonly withoutOverlapping: Pick<WithoutOverlappingOptions, 'ttl' | 'maxHold'> | undefined;
 }
+
+export type ClaimedJob = JobSettings & { readonly onOneInstance: object };
+export type DurableJob = ClaimedJob & { readonly durable: object };
+
+export const isClaimed = (job: JobSettings): job is ClaimedJob => job.onOneInstance !== undefined;
+export const isDurable = (job: JobSettings): job is DurableJob => job.durable !== undefined;
 
 export type JobKind = 'onOneInstance' | 'withoutOverlapping';
 
 const JOB = Symbol.for('nestjs-distributed-lock:job');
 
 const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
-const CLAIM_RULES = { maxClockSkew: rules.durationOr('1m', 0), maxDelay: rules.durationOr('1m', 1_000) };
+const CLAIM_RULES = {
+  maxClockSkew: rules.durationOr('1m', 0),
+  maxDelay: rules.durationOr('1m', 1_000),
+  catchUp: rules.optional(rules.duration({ min: 1_000 })),
+  retries: rules.optional(rules.limit),
+  retryDelay: rules.optional(rules.duration({ min: 0 })),
+};
+const DEFAULT_RETRY_DELAY_MS = 10_000;
 const LOCK_RULES = {
   ttl: rules.optional(rules.duration({ min: 10 })),
   maxHold: rules.optional(rules.duration({ min: 1, infinite: true })),
@@ -81,7 +109,9 @@ const RUN_JOB_RULES = {
   ...CLAIM_RULES,
   ttl: LOCK_DURATION,
   maxHold: LOCK_DURATION,
-  tick: readTick,
+  tick: rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
+    rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
+  ),
   store: JOB_RULES.store,
   withoutOverlapping: rules.withDefault(false, rules.bool),
   template: rules.optional(rules.text("a string such as 'report:<tenant>'", /./s)),
@@ -92,7 +122,10 @@ const RUN_JOB_RULES = {
  *
  * @throws LockKeyError, LockOptionsError for invalid input
  */
-export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: Tick } {
+export function readJobCall(
+  givenKey: string,
+  given: unknown,
+): { job: JobSettings; tick: Tick | undefined; timetable?: Timetable } {
   const callSite = 'runJob()';
   const key = checkKey(givenKey, callSite);
   const options = readOptions({ callSite, example: '{ tick: cronJob }', isCall: true }, RUN_JOB_RULES, given);
@@ -104,17 +137,23 @@ export function readJobCall(givenKey: string, given: unknown): { job: JobSetting
     );
   }
   const withoutOverlapping = options.withoutOverlapping ? options : undefined;
-  return { job: { name: callSite, key, store, template, onOneInstance: options, withoutOverlapping }, tick };
+  const durable = durableOf(options, callSite);
+  const job = { name: callSite, key, store, template, onOneInstance: options, durable, withoutOverlapping };
+  if ('getTime' in tick) {
+    if (options.catchUp === undefined) return { job, tick: tickAt(tick.getTime()) };
+    throw optionError(callSite, 'catchUp needs the schedule, to find the missed ticks. Pass the CronJob as the tick');
+  }
+  const firedAt = tick.lastDate();
+  if (!firedAt && durable === undefined)
+    throw optionError(callSite, 'tick is a CronJob that has not fired yet. Call runJob() from its callback');
+  return { job, tick: firedAt ? cronTick(tick, firedAt) : undefined, timetable: cronTimetable(tick) };
 }
 
-function readTick(value: unknown, name: string, callSite: string): Tick {
-  const given = rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
-    rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
-  )(value, name, callSite);
-  if ('getTime' in given) return tickAt(given.getTime());
-  const firedAt = given.lastDate();
-  if (firedAt) return cronTick(given, firedAt);
-  throw optionError(callSite, `${name} is a CronJob that has not fired yet. Call runJob() from its callback`);
+function durableOf(options: Values<typeof CLAIM_RULES>, callSite: string): JobSettings['durable'] {
+  const { catchUp, retries = 0, retryDelay = DEFAULT_RETRY_DELAY_MS } = options;
+  if (options.retryDelay !== undefined && options.retries === undefined)
+    throw optionError(callSite, 'retryDelay is set, but a failed run is not repeated without retries. Set retries too');
+  return catchUp === undefined && retries === 0 ? undefined : { catchUp, retries, retryDelay };
 }
 
 function checkJobKey(value: unknown, name: string, callSite: string): string {
@@ -138,6 +177,7 @@ export const COMMON_LOCK_ADVICE =
 /** One decorated method. Both decorators of a method describe the same job, whatever is between them. */
 export class Job {
   onOneInstance: JobSettings['onOneInstance'];
+  durable: JobSettings['durable'];
   withoutOverlapping: JobSettings['withoutOverlapping'];
   private givenKey: NameTemplate | undefined;
   store: string | undefined;
@@ -176,8 +216,8 @@ export class Job {
 
   /** @throws LockKeyError if a `<this.…>` placeholder has no valid value */
   settingsFor(instance: unknown): JobSettings {
-    const { name, store, template, onOneInstance, withoutOverlapping } = this;
-    return { name, key: this.key.resolve(instance), store, template, onOneInstance, withoutOverlapping };
+    const { name, store, template, onOneInstance, durable, withoutOverlapping } = this;
+    return { name, key: this.key.resolve(instance), store, template, onOneInstance, durable, withoutOverlapping };
   }
 
   /**
@@ -204,7 +244,9 @@ export class Job {
     const options = typeof given === 'string' || typeof given === 'function' ? { key: given } : given;
     let common: Values<typeof JOB_RULES>;
     if (kind === 'onOneInstance') {
-      common = this.onOneInstance = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options);
+      const values = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options);
+      common = this.onOneInstance = values;
+      this.durable = durableOf(values, callSite);
     } else {
       common = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options);
       this.withoutOverlapping = { ...(options as WithoutOverlappingOptions) };

@@ -3,16 +3,28 @@ import type { LockStore } from '../contract/index.js';
 import { optionError, type ResolvedLockOptions } from '../options/index.js';
 import type { JobSettings } from './job.js';
 
+/** Whether a store can keep the progress of durable jobs. */
+export function keepsCursors(store: LockStore): boolean {
+  return store.transfer !== undefined && !store.isVolatile;
+}
+
 /** @throws LockOptionsError if the store can forget which ticks of the job have run */
 export function requireJobSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
   { guarantee }: Pick<ResolvedLockOptions, 'guarantee'>,
-  job: Pick<JobSettings, 'name' | 'onOneInstance'>,
+  job: Pick<JobSettings, 'name' | 'durable'>,
 ): void {
-  if (store.guarantees.expiry !== 'session' || store.allowDataLoss) return;
   // With 'correctness', the module refuses Redis and SQL stores, and a job cannot override the guarantee.
   const firstStep =
     guarantee === 'correctness' ? "move guarantee: 'correctness' from the module to the locks that need it, and " : '';
+  if (job.durable !== undefined && !keepsCursors(store)) {
+    throw optionError(
+      job.name,
+      `catchUp and retries need a store that keeps a job's progress through restarts, which "${name}" (${store.name}) does not. ` +
+        `Remove them, or ${firstStep}set the job's store to Redis, PostgreSQL, MySQL, MongoDB or SQLite. ${BEFORE_CHANGING_STORE}`,
+    );
+  }
+  if (store.guarantees.expiry !== 'session' || store.allowDataLoss) return;
   throw optionError(
     job.name,
     `the store "${name}" (${store.name}) deletes the claim of a tick when its instance stops or disconnects, so one whose clock is behind ` +

@@ -1,4 +1,4 @@
-import { previousCronTime, type CronJobLike } from './cron-internals.js';
+import { cronTimeAfter, previousCronTime, type CronJobLike } from './cron-internals.js';
 
 /** One scheduled run of a job. */
 export interface Tick {
@@ -8,6 +8,20 @@ export interface Tick {
   readonly time: number;
   /** How long after `time` a timer that is on schedule can fire, in ms. */
   readonly window: number;
+}
+
+/** All scheduled times of a job. */
+export interface Timetable {
+  /** The {@link Tick.window} of its ticks. */
+  readonly window: number;
+  /** Returns the first scheduled time after `time`, if there is one. */
+  after(time: number): number | undefined;
+}
+
+/** The options that decide how long a tick can start, in ms. */
+export interface ClaimLimits {
+  readonly maxClockSkew: number;
+  readonly maxDelay: number;
 }
 
 /** The prefix of all claims. No lock key can start with it, because `checkKey()` takes it for a placeholder. */
@@ -26,6 +40,16 @@ export function parseClaimKey(key: string): { readonly jobKey: string; readonly 
   const end = key.lastIndexOf(':');
   const time = Number(key.slice(end + 1));
   return { jobKey: key.slice(CLAIM_PREFIX.length, end), time: Number.isNaN(time) ? undefined : time };
+}
+
+/** Returns the end of `maxDelay`, in ms since the epoch. */
+export function deadlineOf({ time, window }: Tick, { maxDelay }: ClaimLimits): number {
+  return time + window + maxDelay;
+}
+
+/** Returns how long a claim must last, in ms: until the deadline has passed on the slowest clock. */
+export function claimTtl(tick: Tick, limits: ClaimLimits, now: number): number {
+  return Math.ceil(deadlineOf(tick, limits) - Math.min(tick.time, now) + limits.maxClockSkew);
 }
 
 export function tickAt(time: number): Tick {
@@ -48,4 +72,17 @@ export function startupTick(now: number): Tick {
 /** Returns the tick of a cron job that fired at `firedAt`. */
 export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick {
   return tickAt(previousCronTime(job, firedAt.getTime()));
+}
+
+export function cronTimetable(job: Pick<CronJobLike, 'cronTime'>): Timetable {
+  return { window: 0, after: (time) => cronTimeAfter(job, time) };
+}
+
+export function intervalTimetable(period: number): Timetable {
+  const after = (time: number): number => {
+    const next = intervalTick(time + period, period).time;
+    // A fractional period can be rounded down.
+    return next > time ? next : intervalTick(time + 1.5 * period, period).time;
+  };
+  return { window: period, after };
 }

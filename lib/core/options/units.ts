@@ -7,7 +7,7 @@ import { LockOptionsError } from '../errors/index.js';
  */
 const LIFETIMES = new Set([
   ...['ttl', 'lockTtl', 'sessionTimeout', 'maxHold', 'minHold', 'retain', 'duration'],
-  ...['maxClockSkew', 'maxDelay', 'startupTimeout', 'shutdownTimeout'],
+  ...['maxClockSkew', 'maxDelay', 'catchUp', 'retryDelay', 'startupTimeout', 'shutdownTimeout'],
 ]);
 /** The durations for which a few hundred milliseconds are usual. */
 const TIMEOUTS = new Set(['wait', 'commandTimeout', 'connectTimeout']);

@@ -32,11 +32,12 @@ export class HeadStart {
    * Waits until the others have had their chance, or a shutdown begins.
    *
    * @param tick the tick that has just fired, if that is what is due
+   * @returns whether it has waited
    */
-  async give(backend: Backend, { key, onOneInstance }: JobSettings, tick?: Tick): Promise<void> {
+  async give(backend: Backend, { key, onOneInstance }: JobSettings, tick?: Tick): Promise<boolean> {
     const state = this.state();
     const { reach } = backend.store.guarantees;
-    if (state === 'listening' || reach === 'thread' || reach === 'process') return;
+    if (state === 'listening' || reach === 'thread' || reach === 'process') return false;
     const rank = state === 'started' && this.#ranLastTick.has(key) ? 'ranLastTick' : state;
     const now = this.wallClock();
     let start = tick === undefined || tick.window > 0 ? now : Math.min(tick.time, now);
@@ -48,6 +49,7 @@ export class HeadStart {
     }
     const delay = start + Math.min(HEAD_START_MS[rank], (onOneInstance?.maxDelay ?? 0) / 2) - this.wallClock();
     if (delay > 0) await sleep(this.engine.clock, delay, { until: this.engine.shutdownAnnounced });
+    return delay > 0;
   }
 
   record({ key }: JobSettings, hasRun: boolean): void {

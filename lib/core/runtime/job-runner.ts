@@ -1,31 +1,33 @@
 import type { Backend } from '../engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
-import type { JobSettings } from '../jobs/job.js';
-import { requireJobSupport } from '../jobs/store-support.js';
-import { claimKey, type Tick } from '../jobs/tick.js';
-import { UNTIL_RELEASED, type ContendedInfo, type LockOptions } from '../options/index.js';
+import { isClaimed, isDurable, type JobSettings } from '../jobs/job.js';
+import { keepsCursors, requireJobSupport } from '../jobs/store-support.js';
+import { claimKey, claimTtl, deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
+import type { ContendedInfo } from '../options/index.js';
+import { DurableCall, type DurableRequest } from './durable-call.js';
+import { recordPlainRun } from './durable-claims.js';
 import { HeadStart } from './head-start.js';
+import { currentTick, lockOptions, reportRun, subjectOf, type JobContext, type ScheduledRun } from './job-run.js';
 import type { LockRuntime } from './lock-runtime.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
-/** A tick that this instance is to run. */
-export interface ScheduledRun {
-  /** The scheduled time, in ms since the epoch. */
-  readonly time: number;
-  /** The end of `maxDelay`, in ms since the epoch. Only a claimed tick has one. */
-  readonly deadline: number | undefined;
+/** What is due. Without a tick, a durable job runs what earlier ticks have left, and a plain job nothing. */
+export interface Due {
+  readonly tick: Tick | undefined;
+  readonly timetable?: Timetable | undefined;
 }
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
-export class JobRunner {
+export class JobRunner implements JobContext {
   readonly headStart: HeadStart;
   readonly #runsWithoutLock = new Set<LockEventSubject>();
+  /** The last call of each durable job that has one in progress. */
+  readonly #durableCalls = new Map<string, Promise<unknown>>();
 
-  /** @param wallClock returns the scheduler's current time, in milliseconds since the epoch */
   constructor(
-    private readonly runtime: LockRuntime,
-    private readonly wallClock: () => number,
+    readonly runtime: LockRuntime,
+    readonly wallClock: () => number,
   ) {
     this.headStart = new HeadStart(runtime.engine, wallClock);
   }
@@ -43,14 +45,23 @@ export class JobRunner {
   }
 
   /**
-   * Claims a tick, and makes its call unless the tick is skipped. The call is expected to reach {@link run}.
+   * Claims a tick, and makes its call unless the tick is skipped. The call is expected to reach {@link run}. A durable
+   * job also makes it for earlier ticks, and for retries.
    *
    * @returns the call's result, or `undefined` if the tick was skipped
    * @throws LockUnavailableError if the store fails: the call has not been made
    */
-  async runTick<T>(job: JobSettings, tick: Tick, call: (run: ScheduledRun) => T | Promise<T>): Promise<T | undefined> {
-    const { engine } = this.runtime;
+  async runTick<T>(
+    job: JobSettings,
+    { tick, timetable }: Due,
+    body: (run: ScheduledRun) => T | Promise<T>,
+  ): Promise<T | undefined> {
+    const { engine, defaults } = this.runtime;
     const backend = this.check(job);
+    const call = (run: ScheduledRun) =>
+      currentTick.run({ scheduledAt: run.time, attempt: run.attempt ?? 1 }, () => body(run));
+    if (isDurable(job) && defaults.enabled) return this.#runDurably(backend, { job, tick, timetable, call });
+    if (tick === undefined) return undefined;
     // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
     // instances from running the tick.
     const { isNested } = engine;
@@ -80,12 +91,15 @@ export class JobRunner {
     scheduled: ScheduledRun | undefined,
     body: () => T | Promise<T>,
   ): Promise<T | undefined> {
-    const { engine } = this.runtime;
+    const { runtime } = this;
+    const { engine } = runtime;
+    if (scheduled?.attempt !== undefined) {
+      // The run holds the lock of its own job. That of an overriding method must not skip it, which would be a success.
+      const options = { ...lockOptions(job), reentrant: true, wait: Infinity, onContended: 'throw' } as const;
+      return job.withoutOverlapping === undefined ? body() : runtime.withLock(job.key, options, () => body());
+    }
     const about = { ...subjectOf(job, this.check(job)), scheduledAt: scheduled?.time };
-    const start = async (): Promise<T> => {
-      engine.events.emit('jobStarted', about);
-      return body();
-    };
+    const start = (): Promise<T> => reportRun(engine, about, body);
     if (job.withoutOverlapping === undefined) {
       this.#runsWithoutLock.add(about);
       return engine.runTask(describe(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
@@ -94,7 +108,7 @@ export class JobRunner {
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
     // The other instances have skipped a claimed tick, so giving up would lose it.
     const shouldRetry = (): boolean => scheduled?.deadline !== undefined && this.wallClock() < scheduled.deadline;
-    return this.runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
+    return runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
   }
 
   /**
@@ -107,6 +121,21 @@ export class JobRunner {
     return keys;
   }
 
+  /** The calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. */
+  #runDurably<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
+    const id = JSON.stringify([backend.name, request.job.key]);
+    return this.runtime.engine.runTask(describe(request.job), (isInterrupted) => {
+      const call = new DurableCall(this, backend, request, isInterrupted);
+      const earlier = this.#durableCalls.get(id);
+      const result = Promise.all([call.announce(), earlier]).then(() => call.finish());
+      const ended = Promise.allSettled([result, earlier]).then(() => {
+        if (this.#durableCalls.get(id) === ended) this.#durableCalls.delete(id);
+      });
+      this.#durableCalls.set(id, ended);
+      return result;
+    });
+  }
+
   /** Returns the reason to skip the tick, if there is one. */
   async #claim(
     backend: Backend,
@@ -114,45 +143,29 @@ export class JobRunner {
     tick: Tick,
     { isStopping, isInterrupted }: Record<'isStopping' | 'isInterrupted', () => boolean>,
   ): Promise<Skip | undefined> {
-    if (job.onOneInstance === undefined || !this.runtime.defaults.enabled) return undefined;
-    const { maxClockSkew } = job.onOneInstance;
-    const deadline = deadlineOf(tick, job.onOneInstance);
-    const isOverdue = (): boolean => this.wallClock() >= deadline;
+    if (!isClaimed(job) || !this.runtime.defaults.enabled) return undefined;
+    const isOverdue = (): boolean => this.wallClock() >= deadlineOf(tick, job.onOneInstance);
     await this.headStart.give(backend, job, tick);
     if (isStopping()) return { reason: 'shutdown' };
     if (isOverdue()) return { reason: 'late' };
 
-    // The claim lasts until the deadline has passed on the slowest clock.
-    const ttl = Math.ceil(deadline - Math.min(tick.time, this.wallClock()) + maxClockSkew);
-    const key = claimKey(job.key, tick);
     const claim = await this.runtime.engine.claims.claim(backend, {
-      key,
+      key: claimKey(job.key, tick),
       template: job.template,
-      ttl,
+      ttl: claimTtl(tick, job.onOneInstance, this.wallClock()),
       isOverdue,
       isInterrupted,
     });
     this.headStart.record(job, claim.won);
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
-    return isOverdue() ? { reason: 'late' } : undefined;
+    if (isOverdue()) return { reason: 'late' };
+    // Few jobs have ever been durable, so the run neither waits for this nor fails with it.
+    if (keepsCursors(backend.store)) recordPlainRun(this, backend, job, tick).catch(() => undefined);
+    return undefined;
   }
 }
 
 function describe({ key }: JobSettings): string {
   return `the job "${key}"`;
-}
-
-function deadlineOf({ time, window }: Tick, { maxDelay }: { readonly maxDelay: number }): number {
-  return time + window + maxDelay;
-}
-
-function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {
-  return { key, store: backend.name, template };
-}
-
-/** Overrides the module defaults that would let runs overlap, queue or end early. */
-function lockOptions({ store, template, withoutOverlapping }: Omit<JobSettings, 'key'>): LockOptions {
-  const { ttl, maxHold = Infinity } = withoutOverlapping ?? {};
-  return { ...UNTIL_RELEASED, store, template, ttl, maxHold, mode: 'exclusive', reentrant: false, wait: 0 };
 }

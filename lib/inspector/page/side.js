@@ -78,8 +78,10 @@ export function showLeaders(leaders) {
 
 /** Renders the jobs, each with its last and next tick. */
 export function showJobs({ jobs, instance }) {
-  showList('jobs', jobs, ({ lastTick, nextTick, running }) => [
-    lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick),
+  showList('jobs', jobs, ({ lastTick, nextTick, running, progress }) => [
+    ...(progress
+      ? progressLines(progress, running)
+      : [lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick)]),
     nextTick === null ? '' : `next tick ${time(nextTick)}`,
     running ? `runs now on ${nameOf(running.holder)}` : '',
   ]);
@@ -87,6 +89,20 @@ export function showJobs({ jobs, instance }) {
 
 function lastTickText({ time: at, instance, overlapped }) {
   return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
+}
+
+function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }, running) {
+  const outcome = {
+    running: running ? 'in progress' : 'not finished',
+    retrying: 'failed, to be retried',
+    failed: 'failed, no retry left',
+  }[state];
+  const ticks = backlog && `${backlog.isExact ? '' : 'at least '}${count(backlog.ticks, 'tick')}`;
+  return [
+    outcome ? `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}` : '',
+    lastSuccess === null ? 'no success yet' : `last success ${time(lastSuccess)}`,
+    backlog === null ? 'no backlog' : `backlog of ${ticks}, since ${time(backlog.since)}`,
+  ];
 }
 
 const nameOf = (instance) => instance ?? 'an unknown instance';

@@ -64,6 +64,10 @@ export const LOCK_METRICS = {
     ...counterOf('{call}', 'Job invocations, by outcome: started, or the reason for skipping'),
     attributes: [ATTRIBUTE.outcome],
   },
+  'distributed_lock.job.runs': {
+    ...counterOf('{run}', 'Job runs that have ended, by outcome: succeeded, retrying or failed'),
+    attributes: [ATTRIBUTE.outcome],
+  },
   'distributed_lock.held': levelOf('{lock}', 'Locks that this process currently holds'),
   'distributed_lock.waiters': levelOf('{call}', 'Calls in this process that are waiting for a lock'),
 };
@@ -126,6 +130,11 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   const jobCalls = counter('distributed_lock.job.calls');
   source.on('jobStarted', (job) => jobCalls.add(1, { ...describe(job), [ATTRIBUTE.outcome]: 'started' }));
   source.on('jobSkipped', (job) => jobCalls.add(1, { ...describe(job), [ATTRIBUTE.outcome]: job.reason }));
+  const jobRuns = counter('distributed_lock.job.runs');
+  source.on('jobFinished', (job) => jobRuns.add(1, { ...describe(job), [ATTRIBUTE.outcome]: 'succeeded' }));
+  source.on('jobFailed', (job) =>
+    jobRuns.add(1, { ...describe(job), [ATTRIBUTE.outcome]: job.willRetry ? 'retrying' : 'failed' }),
+  );
   for (const [event, name] of COUNTED) {
     const calls = counter(name);
     source.on(event, (lock) => calls.add(1, describe(lock)));

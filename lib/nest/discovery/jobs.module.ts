@@ -2,10 +2,13 @@ import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from 
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { COMMON_LOCK_ADVICE, Job } from '../../core/jobs/job.js';
+import { runKey } from '../../core/jobs/cursor.js';
+import type { Timetable } from '../../core/jobs/tick.js';
+import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import { InstanceStatus } from '../jobs/instance-status.js';
 import { checkTimer, isScheduled } from '../jobs/schedule-internals.js';
-import { interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
+import { catchUp, interceptScheduler, tickOwner, type ScheduledJob } from '../jobs/scheduler.js';
 import { LockLifecycleModule, Startup, type StartupParticipant } from '../lifecycle.module.js';
 import { locksOf } from '../lock-metadata.js';
 import { RunOnce } from '../run-once.js';
@@ -28,12 +31,19 @@ interface JobInstance extends Registration {
   readonly hasTicks: boolean;
 }
 
+export interface ListedJob {
+  readonly key: string;
+  readonly job: Job;
+  readonly nextTick: number | undefined;
+  readonly timetable: Timetable | undefined;
+}
+
 /** Connects the jobs of an application to its scheduler, and validates them at start-up. */
 @Injectable()
 export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   private jobs: readonly JobInstance[] = [];
   private elections: readonly string[] = [];
-  private keys: ReadonlySet<string | undefined> = new Set();
+  private keys: ReadonlySet<string> = new Set();
   private readonly scheduled: ScheduledJob[] = [];
   private scheduler: ReturnType<typeof interceptScheduler> | undefined;
   private bootstrappedAt = 0;
@@ -55,7 +65,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
         if (jobs.length > 0 || locksOf(method).length > 0) checkTimer(method, `${type.name}.${name}`);
     }
     this.jobs = classes.flatMap(jobInstancesOf);
-    this.elections = classes.flatMap(({ election }) => election?.key ?? []);
+    this.elections = classes.flatMap(({ election }) => election?.key ?? []).map(canonicalKey);
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
     if (instances.size > 0)
       this.scheduler = interceptScheduler(this.discovery, instances, (job) => this.scheduled.push(job));
@@ -65,8 +75,8 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   afterInit(): void {
     for (const each of this.jobs) this.checkTicks(each);
     const keys = this.jobs.map(({ job, instance }) => job.key.tryResolve(instance));
-    this.checkKeys(keys);
-    this.keys = new Set(keys);
+    this.checkKeys(keys.map((key) => key && canonicalKey(key)));
+    this.keys = new Set(keys.flatMap((key) => (key === undefined ? [] : [key, runKey(key)])));
     if (this.scheduler === 'missing') {
       const missed = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ label }) => label));
       logger.warn(
@@ -86,7 +96,17 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     this.bootstrappedAt = Date.now();
   }
 
-  /** Whether a decorated method has the key. */
+  /** Lets the durable jobs that the scheduler has started catch up, without delaying the start-up. */
+  afterBootstrap(): Promise<void> {
+    for (const scheduled of this.scheduled) {
+      if (scheduled.job.durable === undefined || scheduled.schedule.nextTick(this.bootstrappedAt) === undefined)
+        continue;
+      catchUp(scheduled).catch((error: unknown) => logger.error(error));
+    }
+    return Promise.resolve();
+  }
+
+  /** Whether a decorated method has the key, or locks it for its durable runs. */
   has(key: string): boolean {
     return this.keys.has(key);
   }
@@ -95,11 +115,13 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
    * Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the
    * epoch.
    */
-  list(): { readonly key: string; readonly job: Job; readonly nextTick: number | undefined }[] {
+  list(): ListedJob[] {
     return this.jobs.flatMap(({ job, instance }) => {
       const key = job.key.tryResolve(instance);
-      const nextTick = this.scheduledOf(job, instance)?.schedule.nextTick(this.bootstrappedAt);
-      return key === undefined ? [] : [{ key, job, nextTick }];
+      const schedule = this.scheduledOf(job, instance)?.schedule;
+      const nextTick = schedule?.nextTick(this.bootstrappedAt);
+      const timetable = nextTick === undefined ? undefined : schedule?.timetable;
+      return key === undefined ? [] : [{ key, job, nextTick, timetable }];
     });
   }
 
@@ -124,7 +146,14 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     // A test may have replaced the method on the instance, and its schedule with it.
     if (!isScheduled(Reflect.get(instance as object, name) as object)) return;
     runtimeRefOf(instance, callSite);
-    if (this.scheduledOf(job, instance) !== undefined) return;
+    const schedule = this.scheduledOf(job, instance)?.schedule;
+    if (schedule?.type === 'timeout' && job.durable !== undefined) {
+      throw optionError(
+        callSite,
+        'catchUp and retries need a scheduled time that all instances share, which @Timeout() does not have. Remove them, or use @Cron()',
+      );
+    }
+    if (schedule !== undefined) return;
     throw optionError(
       callSite,
       'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +

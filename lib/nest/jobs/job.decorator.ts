@@ -1,6 +1,7 @@
 import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { BodyProbe } from '../decorators/body-probe.js';
+import { isConnectable, keepEmitted } from '../decorators/emit-result.js';
 import {
   decoratedMethod,
   refuseBareUse,
@@ -14,15 +15,15 @@ import { takeScheduledRun } from './scheduler.js';
 
 /**
  * Starts each tick of a scheduled method on one instance: the first that claims it in the store. On the others, the
- * method is not called. If an instance dies after its claim, that run is lost.
+ * method is not called. `catchUp` runs the ticks that no instance has run, and `retries` those that have failed.
  *
  * - `@Cron()`: one run per scheduled time.
  * - `@Interval()`: at most one run per period, counted from the epoch.
  * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
  *
  * Only the scheduler's own call claims a tick. Every other call runs, on whichever instance makes it. The order of the
- * decorators does not matter. A run holds no lock and can overlap another one, unless you add
- * {@link WithoutOverlapping}.
+ * decorators does not matter. Without `catchUp`, `retries` or {@link WithoutOverlapping}, a run holds no lock and can
+ * overlap another one.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
@@ -75,9 +76,11 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       const scheduled = takeScheduledRun(job);
       const ref = runtimeRefOf(this, callSite);
       const { jobs } = ref.current ?? (await ref.started(callSite));
-      const result = await jobs.run(job.settingsFor(this), scheduled, () => body.apply(this, args));
-      if (streamShapeOf(result) !== undefined) throw streamError(callSite);
-      return result;
+      return jobs.run(job.settingsFor(this), scheduled, async () => {
+        const result = keepEmitted(await body.apply(this, args));
+        if (streamShapeOf(result) !== undefined && !isConnectable(result as object)) throw streamError(callSite);
+        return result;
+      });
     };
     replaceMethod(target, name, descriptor, wrapped);
     job.markOn(target, name, wrapped);

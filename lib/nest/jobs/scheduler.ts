@@ -1,8 +1,16 @@
 import type { DiscoveryService } from '@nestjs/core';
 import { nextCronTime } from '../../core/jobs/cron-internals.js';
 import { Job } from '../../core/jobs/job.js';
-import { cronTick, intervalTick, startupTick, type Tick } from '../../core/jobs/tick.js';
-import type { ScheduledRun } from '../../core/runtime/job-runner.js';
+import {
+  cronTick,
+  cronTimetable,
+  intervalTick,
+  intervalTimetable,
+  startupTick,
+  type Tick,
+  type Timetable,
+} from '../../core/jobs/tick.js';
+import type { ScheduledRun } from '../../core/runtime/job-run.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { Method } from '../method-decorator.js';
 import { runtimeRefOf } from '../runtime-ref.js';
@@ -19,6 +27,9 @@ import {
 interface Schedule {
   /** The schedule in words, for the start-up log. */
   readonly description: string;
+  readonly type: 'cron' | 'interval' | 'timeout';
+  /** `undefined` for a timeout, for which instances share no scheduled time. */
+  readonly timetable: Timetable | undefined;
   /** Runs a call by the scheduler, with its tick, or with `undefined` if the application has triggered it. */
   fire(run: (tick: Tick | undefined) => unknown): unknown;
   /** Returns when the timer fires next, in ms since the epoch, or `undefined` if it is not running. */
@@ -32,6 +43,7 @@ export interface ScheduledJob {
   readonly jobs: readonly Job[];
   /** The one among {@link jobs} to which the ticks belong. */
   readonly job: Job;
+  readonly method: Method;
   /** The function that the scheduler receives in place of the method. */
   readonly onTimer: Method;
   readonly schedule: Schedule;
@@ -41,7 +53,7 @@ export interface ScheduledJob {
  * The tick in progress, and the jobs that it has not reached yet. It labels events and lets the lock be retried, but
  * never causes a call to be skipped.
  */
-const currentTick = new AsyncContext<{ readonly run: ScheduledRun; readonly jobs: Set<Job> }>();
+const tickInProgress = new AsyncContext<{ readonly run: ScheduledRun; readonly jobs: Set<Job> }>();
 
 /**
  * Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it
@@ -53,7 +65,7 @@ export function tickOwner(jobs: readonly Job[]): Job | undefined {
 
 /** Returns the tick of the current call of a job, or `undefined` for a direct call. */
 export function takeScheduledRun(job: Job): ScheduledRun | undefined {
-  const tick = currentTick.get();
+  const tick = tickInProgress.get();
   return tick?.jobs.delete(job) ? tick.run : undefined;
 }
 
@@ -105,19 +117,30 @@ function scheduledJobOf(
     declared.type === 'cron'
       ? new CronSchedule(registry, declared.name, declared.options)
       : new TimerSchedule(registry, declared.name, declared.type, declared.delay);
-  const scheduled: ScheduledJob = { instance, jobs, job, onTimer, schedule };
+  const scheduled: ScheduledJob = { instance, jobs, job, method, onTimer, schedule };
   return scheduled;
 }
 
-async function runTick({ instance, job, jobs }: ScheduledJob, tick: Tick, call: () => unknown): Promise<unknown> {
+/** Runs what earlier ticks of a durable job have left, as the scheduler would. */
+export function catchUp(scheduled: ScheduledJob): Promise<unknown> {
+  return runTick(scheduled, undefined, () => scheduled.method.call(scheduled.instance));
+}
+
+/** Marks a call of a method with the given jobs as the run of a tick. */
+export function callForTick(jobs: readonly Job[], run: ScheduledRun, call: () => unknown): unknown {
+  return tickInProgress.run({ run, jobs: new Set(jobs) }, call);
+}
+
+async function runTick(scheduled: ScheduledJob, tick: Tick | undefined, call: () => unknown): Promise<unknown> {
+  const { instance, job, jobs, schedule } = scheduled;
   const ref = runtimeRefOf(instance, job.name);
   const runtime = ref.current ?? (await ref.started(job.name));
-  return runtime.jobs.runTick(job.settingsFor(instance), tick, (run) =>
-    currentTick.run({ run, jobs: new Set(jobs) }, call),
-  );
+  const due = { tick, timetable: schedule.timetable };
+  return runtime.jobs.runTick(job.settingsFor(instance), due, (run) => callForTick(jobs, run, call));
 }
 
 class CronSchedule implements Schedule {
+  readonly type = 'cron';
   readonly description: string;
   #cronJob: CronJob | undefined;
   /**
@@ -136,6 +159,10 @@ class CronSchedule implements Schedule {
       typeof cronTime === 'string'
         ? `at "${cronTime}" in ${describeZone(options)}`
         : `at ${new Date(Number(cronTime)).toISOString()}`;
+  }
+
+  get timetable(): Timetable {
+    return cronTimetable(this.#cronJob ?? this.registry.getCronJob(this.name));
   }
 
   async fire(run: (tick: Tick | undefined) => unknown): Promise<unknown> {
@@ -171,15 +198,17 @@ function describeZone({ timeZone, utcOffset }: CronOptions): string {
 
 class TimerSchedule implements Schedule {
   readonly description: string;
+  readonly timetable: Timetable | undefined;
   #firedAt: number | undefined;
 
   constructor(
     private readonly registry: SchedulerRegistry,
     private readonly name: string,
-    private readonly type: 'interval' | 'timeout',
+    readonly type: 'interval' | 'timeout',
     private readonly delay: number,
   ) {
     this.description = type === 'interval' ? `every ${delay} ms` : `${delay} ms after start-up`;
+    this.timetable = type === 'interval' ? intervalTimetable(delay) : undefined;
   }
 
   fire(run: (tick: Tick) => unknown): unknown {

@@ -54,16 +54,20 @@ export function checkRisks(
   return risks.map((risk) => `${risk} This is accepted only because NODE_ENV is ${process.env['NODE_ENV']}.`);
 }
 
+/** Whether this is a developer's machine or a test. An unset `NODE_ENV` is neither: many deployments leave it so. */
+export function isDevelopment(): boolean {
+  // `set NODE_ENV=test && …` on Windows includes the space.
+  return /^\s*(development|test)\s*$/i.test(process.env['NODE_ENV'] ?? '');
+}
+
 /**
- * Refuses a set-up that is safe only on a developer's machine or in a test. An unset `NODE_ENV` is neither, because
- * many deployments leave it so.
+ * Refuses a set-up that is safe only on a developer's machine or in a test.
  *
  * @param reason the start of the sentence that names `option`, the way past the refusal
  * @throws LockOptionsError
  */
 export function refuseUnlessDevelopment(callSite: string, problem: string, reason: string, option: string): void {
-  // `set NODE_ENV=test && …` on Windows includes the space.
-  if (/^\s*(development|test)\s*$/i.test(process.env['NODE_ENV'] ?? '')) return;
+  if (isDevelopment()) return;
   throw new LockOptionsError(
     `${callSite}: ${problem} ${reason}, pass ${option}: true to ${callSite}(). ` +
       "On a developer's machine or in a test, you can set NODE_ENV to development or test instead.",

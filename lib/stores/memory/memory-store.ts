@@ -21,7 +21,7 @@ import {
 } from '../../core/contract/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { KeyMap } from '../../utils/key-map.js';
-import { refuseUnlessDevelopment } from '../common/data-loss.js';
+import { isDevelopment, refuseUnlessDevelopment } from '../common/data-loss.js';
 import { hasRoom } from '../common/holder-limit.js';
 import { extend, LeaseHold, type Releaser } from '../common/lease-hold.js';
 import { closedError } from '../common/store-errors.js';
@@ -104,6 +104,10 @@ export class MemoryStore implements LockStore {
     const { clock, singleProcess } = readOptions(SHAPE, RULES, options);
     this.#singleProcess = singleProcess;
     this.#clock = clock;
+  }
+
+  get isVolatile(): boolean {
+    return !isDevelopment();
   }
 
   async open(): Promise<void> {

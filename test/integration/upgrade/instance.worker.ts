@@ -51,6 +51,9 @@ interface Stores {
 
 /** Only a notification can wake a waiter before its test has ended. */
 const SLOW_POLL = { pollInterval: '2m' } as const;
+/** 0.1.0 has neither `allowDataLoss` nor the options of durable jobs. */
+const IS_FIRST_RELEASE = !('currentTick' in LockService.prototype);
+const ALLOW_JOBS = IS_FIRST_RELEASE ? {} : { allowDataLoss: true };
 const LONG_LEASE = { ttl: '5m' } as const;
 
 async function withTables(session: SqlSession, statements: readonly string[]): Promise<SqlSession> {
@@ -93,9 +96,11 @@ const STORES = {
     },
   }),
   mongodb: (url: string): Stores => ({ store: mongodbStore({ url }), records: () => mongodbRecords({ url }) }),
-  etcd: (hosts: string): Stores => ({ store: etcdStore({ hosts, ...TIMEOUTS, connectTimeout: '30s', ...SLOW_POLL }) }),
+  etcd: (hosts: string): Stores => ({
+    store: etcdStore({ hosts, ...TIMEOUTS, connectTimeout: '30s', ...SLOW_POLL, ...ALLOW_JOBS }),
+  }),
   zookeeper: (connectionString: string): Stores => ({
-    store: zookeeperStore({ connectionString, connectTimeout: '30s', ...SLOW_POLL }),
+    store: zookeeperStore({ connectionString, connectTimeout: '30s', ...SLOW_POLL, ...ALLOW_JOBS }),
   }),
 };
 

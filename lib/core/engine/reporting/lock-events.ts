@@ -13,7 +13,7 @@ export interface LockEventSubject {
   readonly template: string | undefined;
 }
 
-/** The payload of each lock event, by name. Durations (`waited`, `held`, `remaining`, `led`) are in milliseconds. */
+/** The payload of each lock event, by name. Durations (`waited`, `held`, `duration` and so on) are in milliseconds. */
 export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
   acquired: LockEventSubject & { readonly waited: number; readonly handedOff: boolean };
@@ -62,17 +62,27 @@ export interface LockEvents {
   };
   /**
    * A job started in this process. `scheduledAt` is the time of the tick in milliseconds since the epoch, or
-   * `undefined` for a direct call.
+   * `undefined` for a direct call. Only a run with `catchUp` or `retries` has an `attempt`, which counts from 1.
    */
-  jobStarted: LockEventSubject & { readonly scheduledAt: number | undefined };
+  jobStarted: LockEventSubject & { readonly scheduledAt: number | undefined; readonly attempt?: number };
+  /** A job succeeded in this process. */
+  jobFinished: LockEvents['jobStarted'] & { readonly duration: number };
+  /**
+   * A job threw in this process, or this process found that a durable run had ended without an outcome, as in a crash.
+   * `error` is then a `LockLostError`.
+   */
+  jobFailed: LockEvents['jobStarted'] & { readonly error: unknown; readonly willRetry: boolean };
+  /** A tick of a durable job has to wait, because `holder` has not finished the tick `behind`. */
+  jobDelayed: LockEventSubject & { readonly scheduledAt: number; readonly behind: number; readonly holder: string };
   /** This process skipped a call of a job. */
   jobSkipped: LockEventSubject & {
     readonly scheduledAt: number | undefined;
     /**
      * `claimed`: `holder` has claimed the tick. `overlap`: `holder` is still running the job. `late`: `maxDelay` has
-     * passed. `shutdown`: the application is shutting down.
+     * passed. `expired`: this tick, and maybe later ones, are older than `catchUp`. `shutdown`: the application is
+     * shutting down.
      */
-    readonly reason: 'claimed' | 'overlap' | 'late' | 'shutdown';
+    readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'shutdown';
     readonly holder?: string | undefined;
   };
   /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace. */
@@ -110,6 +120,9 @@ export const LOCK_EVENT_NAMES: readonly LockEventName[] = [
   'leadershipAcquired',
   'leadershipLost',
   'jobStarted',
+  'jobFinished',
+  'jobFailed',
+  'jobDelayed',
   'jobSkipped',
   'storeOpened',
   'storeWarning',

@@ -77,6 +77,8 @@ class RedlockHold extends LeaseHold {
 /** @see redlockStore */
 export class RedlockStore extends ClientStore<RedlockResources> implements LockStore {
   readonly guarantees = GUARANTEES;
+  /** A transfer does not restore the votes of nodes that were down, so a long lease ends up without a majority. */
+  readonly isVolatile = true;
   /** For each recently released key, a promise that resolves when this process may request it again. */
   readonly #turns = new Map<string, Promise<void>>();
 

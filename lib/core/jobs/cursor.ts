@@ -1,0 +1,71 @@
+// The stored progress of a durable job. It is the label of a long lease, so it needs no table or method of its own.
+import { parseJson } from '../../utils/parse-json.js';
+import { canonicalKey } from '../keys/index.js';
+import { CLAIM_PREFIX } from './tick.js';
+
+const STATES = ['new', 'running', 'retrying', 'succeeded', 'failed'] as const;
+const CURSOR_SUFFIX = ':cursor';
+const FORMAT = 1;
+
+/** All times are in ms since the epoch. */
+export interface Cursor {
+  /** The latest tick that has started. No earlier one runs again. While `new`, the time from which ticks count. */
+  readonly tick: number;
+  /** The number of runs of `tick` that have started. */
+  readonly attempt: number;
+  /** `running` also remains after a crash, which only the job's lock reveals. `failed`: no retry is left. */
+  readonly state: (typeof STATES)[number];
+  /** The instance that has started the latest run. */
+  readonly instance: string;
+  readonly retryAt?: number | undefined;
+  /**
+   * The oldest tick that has yet to start, if the schedule is known. Were it derived from `tick`, a changed schedule
+   * would catch up on ticks that it never had.
+   */
+  readonly next?: number | undefined;
+  /** See `Tick.window`. */
+  readonly window?: number | undefined;
+  readonly lastSuccess?: number | undefined;
+  /** The option in ms, once an instance has had it. */
+  readonly catchUp?: number | undefined;
+}
+
+/** It has the prefix of claims, which every release leaves out of its lists of locks. */
+export function cursorKey(jobKey: string): string {
+  return CLAIM_PREFIX + canonicalKey(jobKey) + CURSOR_SUFFIX;
+}
+
+export function isCursorKey(key: string): boolean {
+  return key.endsWith(CURSOR_SUFFIX);
+}
+
+/** Returns the key that a durable run holds. It is not the job's key, which the method may lock itself. */
+export function runKey(jobKey: string): string {
+  return `${jobKey}:durable-run`;
+}
+
+/** The instance comes last, because MySQL keeps only 255 characters. */
+export function encodeCursor({ instance, ...cursor }: Cursor): string {
+  return `${JSON.stringify({ v: FORMAT, ...cursor })} ${instance}`;
+}
+
+/** Returns `undefined` for a format that is not known. */
+export function decodeCursor(label = ''): Cursor | undefined {
+  const [, json = '', instance = ''] = /^(\{.*?\}) ?(.*)$/s.exec(label) ?? [];
+  const { v, ...cursor } = Object(parseJson(json)) as Cursor & { readonly v: unknown };
+  return v === FORMAT && STATES.includes(cursor.state) ? { ...cursor, instance } : undefined;
+}
+
+/** Whether the cursor's tick may run again, so that no later one can start. */
+export function isUnfinished({ state }: Cursor): boolean {
+  return state === 'running' || state === 'retrying';
+}
+
+/** Returns the oldest tick that is waiting for a run, if there is one. */
+export function backlogSince(
+  { state, tick, next = Infinity, window = 0, catchUp }: Cursor,
+  now: number,
+): number | undefined {
+  if (state === 'retrying') return tick;
+  return catchUp !== undefined && next + window <= now ? next : undefined;
+}

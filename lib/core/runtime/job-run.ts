@@ -1,0 +1,63 @@
+// What the runs of plain and durable jobs have in common.
+import { AsyncContext } from '../../utils/async-context.js';
+import type { Backend } from '../engine/backend/backend.js';
+import type { LockEngine } from '../engine/lock-engine.js';
+import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
+import type { JobSettings } from '../jobs/job.js';
+import { UNTIL_RELEASED, type LockOptions } from '../options/index.js';
+import type { LockRuntime } from './lock-runtime.js';
+
+export interface JobContext {
+  readonly runtime: LockRuntime;
+  /** Returns the scheduler's current time, in ms since the epoch. */
+  readonly wallClock: () => number;
+}
+
+/** A tick that this instance is to run. */
+export interface ScheduledRun {
+  /** The scheduled time, in ms since the epoch. */
+  readonly time: number;
+  /** The end of `maxDelay`, in ms since the epoch. Only a plain job's claimed tick has one. */
+  readonly deadline: number | undefined;
+  /** Only a durable run has one. Such a run already holds its locks, and is already reported. */
+  readonly attempt?: number;
+}
+
+/** The tick that a job is running, as returned by `LockService.currentTick()`. */
+export interface CurrentTick {
+  /** The scheduled time, in milliseconds since the epoch. It is the same for a late run and for each retry. */
+  readonly scheduledAt: number;
+  /** 1 for the first run of the tick, 2 for its first retry, and so on. */
+  readonly attempt: number;
+}
+
+export const currentTick = new AsyncContext<CurrentTick>();
+
+/** Runs the body of a job, and emits its start and its outcome. */
+export async function reportRun<T>(
+  { events, clock }: LockEngine,
+  about: LockEvents['jobStarted'],
+  body: () => T | Promise<T>,
+  willRetry = false,
+): Promise<T> {
+  const startedAt = clock.now();
+  events.emit('jobStarted', about);
+  try {
+    const result = await body();
+    events.emit('jobFinished', { ...about, duration: clock.now() - startedAt });
+    return result;
+  } catch (error) {
+    events.emit('jobFailed', { ...about, error, willRetry });
+    throw error;
+  }
+}
+
+export function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {
+  return { key, store: backend.name, template };
+}
+
+/** Overrides the module defaults that would let runs overlap, queue or end early. */
+export function lockOptions({ store, template, withoutOverlapping }: Omit<JobSettings, 'key'>): LockOptions {
+  const { ttl, maxHold = Infinity } = withoutOverlapping ?? {};
+  return { ...UNTIL_RELEASED, store, template, ttl, maxHold, mode: 'exclusive', reentrant: false, wait: 0 };
+}

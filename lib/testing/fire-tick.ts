@@ -1,0 +1,46 @@
+import { Job } from '../core/jobs/job.js';
+import { tickAt } from '../core/jobs/tick.js';
+import { optionError, rules } from '../core/options/index.js';
+import { JobRunner } from '../core/runtime/job-runner.js';
+import { callForTick, tickOwner } from '../nest/jobs/scheduler.js';
+import { runtimeRefOf } from '../nest/runtime-ref.js';
+import { show } from '../utils/show.js';
+
+const CALL_SITE = 'fireTick()';
+const readTime = rules.check<Date | number>(
+  'a valid Date, or milliseconds since the epoch',
+  (value) => (typeof value === 'number' || rules.hasMethod(value, 'getTime')) && Number.isFinite(Number(value)),
+);
+
+/**
+ * Runs one tick of a job as the scheduler would at that time, whatever the time is now. The tick is claimed, so it runs
+ * once among the objects that share a store, and the method finds it in `currentTick()`. Retries follow without their
+ * delay, and missed ticks are not caught up on.
+ *
+ * @param instance a provider of an application, or a result of `withTestLocks()`
+ * @returns the method's result, or `undefined` if the tick was skipped
+ * @throws the error of the last attempt
+ * @throws LockOptionsError if the method has no job decorator
+ * @example
+ * ```ts
+ * await fireTick(app.get(Settlement), 'settle', new Date('2030-01-01T03:00:00Z'));
+ * ```
+ */
+export async function fireTick<Name extends string, Result>(
+  instance: Record<Name, () => Result>,
+  method: Name,
+  scheduledAt: Date | number,
+): Promise<Awaited<Result> | undefined> {
+  const time = Number(readTime(scheduledAt, 'scheduledAt', CALL_SITE));
+  const jobs = Job.allOf(instance, method);
+  const job = tickOwner(jobs);
+  if (job === undefined)
+    throw optionError(CALL_SITE, `the method ${show(method)} has neither @OnOneInstance() nor @WithoutOverlapping()`);
+  const ref = runtimeRefOf(instance, CALL_SITE);
+  const runner = new JobRunner(ref.current ?? (await ref.started(CALL_SITE)), () => time);
+  const durable = job.durable && { ...job.durable, catchUp: undefined, retryDelay: 0 };
+  const result = await runner.runTick({ ...job.settingsFor(instance), durable }, { tick: tickAt(time) }, (run) =>
+    callForTick(jobs, run, () => instance[method]()),
+  );
+  return result as Awaited<Result> | undefined;
+}
