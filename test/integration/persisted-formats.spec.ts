@@ -4,6 +4,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Body, Controller, Param, Post, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
+import { CronTime } from 'cron';
 import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
 import { MongoClient } from 'mongodb';
@@ -164,6 +165,20 @@ describe('in every store', () => {
     await withTestLocks(new Orders(), fakeLockService(locks.options)).change(value, { id: 1 });
     expect(locks.taken).toMatchObject([{ key }]);
     expect(lockKey`order:${value}-item:${1}`).toBe(key);
+  });
+
+  it("a durable job's progress, lock and claim", async () => {
+    const now = jest.spyOn(Date, 'now').mockReturnValue(TICK);
+    cleanUps.push(() => now.mockRestore());
+    const locks = testLocks();
+    const tick = { cronTime: new CronTime('0 3 * * *', 'UTC'), lastDate: () => new Date(TICK) };
+    await fakeLockService({ ...locks.options, instance: 'web-1' }).runJob('report', { tick, catchUp: '3d' }, () => {
+      expect(locks.holder('report:durable-run')).toBe('web-1');
+    });
+    expect(locks.holder('<tick>:report:cursor')).toBe(
+      '{"v":1,"tick":946695600000,"attempt":1,"state":"succeeded","next":946782000000,"catchUp":259200000,"lastSuccess":946695600000} web-1',
+    );
+    expect((await locks.options.store.inspect('<tick>:report:946695600000'))?.owner).toMatch(/^d0ab1ed0ab1ed0ab/);
   });
 
   @Controller('orders')
@@ -419,7 +434,7 @@ if (hasServer('mongodb')) {
 if (hasServer('etcd')) {
   it('etcd', async () => {
     const { url } = await started(EtcdServer.start());
-    await writeLocks(etcdStore({ hosts: url, ...TIMEOUTS, connectTimeout: '30s' }));
+    await writeLocks(etcdStore({ hosts: url, ...TIMEOUTS, connectTimeout: '30s', allowDataLoss: true }));
     const client = new Etcd3({ hosts: url });
     cleanUps.push(() => client.close());
     const { kvs } = await client.getAll().exec();
@@ -441,7 +456,7 @@ if (hasServer('etcd')) {
 if (hasServer('zookeeper')) {
   it('ZooKeeper', async () => {
     const { url } = await started(ZookeeperServer.start());
-    await writeLocks(zookeeperStore({ connectionString: url, connectTimeout: '30s' }));
+    await writeLocks(zookeeperStore({ connectionString: url, connectTimeout: '30s', allowDataLoss: true }));
     const client = await connectedClient(url);
     cleanUps.push(() => client.close());
     const childrenOf = (path: string) => promisify(client.getChildren.bind(client, path, undefined))();

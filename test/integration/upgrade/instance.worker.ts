@@ -3,6 +3,7 @@ import 'reflect-metadata';
 import { Body, ConflictException, Controller, Param, Post, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import Database from 'better-sqlite3';
+import { CronTime } from 'cron';
 import mysql from 'mysql2/promise';
 import {
   DistributedLock,
@@ -224,6 +225,19 @@ const commands = {
   },
   /** Resolves to whether this instance has run the tick. */
   runJob: async (key: string, tick: number) => (await locks.runJob(key, { tick: new Date(tick) }, () => true)) ?? false,
+  /**
+   * Runs a job of every second, with `catchUp` where the release has it.
+   *
+   * @returns the ticks that have run here
+   */
+  async runDurableJob(key: string, firedAt: number) {
+    const ran: number[] = [];
+    const tick = { cronTime: new CronTime('* * * * * *'), lastDate: () => new Date(firedAt) };
+    const options = { tick, ...(!IS_FIRST_RELEASE && { catchUp: '1h' }) };
+    await locks.runJob(key, options, () => ran.push(IS_FIRST_RELEASE ? firedAt : locks.currentTick()!.scheduledAt));
+    return ran;
+  },
+  list: async (prefix: string) => (await locks.list({ prefix })).map(({ key }) => key),
   call: (method: keyof typeof methods, id: string, amount?: number) => outcomeOf(methods[method](id, amount)),
   /** Starts a call, which runs until `finish()`. */
   async begin(method: keyof typeof methods, id: string) {

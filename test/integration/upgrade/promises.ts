@@ -69,6 +69,30 @@ const runsTickOnce: Check = async (first, second, id) => {
   expect([await first.runJob(id, tick), await second.runJob(id, tick)]).toEqual([true, false]);
 };
 
+async function nextSecond(): Promise<number> {
+  const second = Math.ceil(Date.now() / 1_000) * 1_000;
+  await until(() => Date.now() > second);
+  return second;
+}
+
+/** The instances take turns to claim first. Those with `catchUp` also run the ticks that a stall has left out. */
+const runsDurableTicksOnce: Check = async (first, second, id) => {
+  const [fired, ran]: [number[], number[]] = [[], []];
+  for (const instances of [
+    [first, second],
+    [second, first],
+    [first, second],
+    [second, first],
+  ]) {
+    const tick = await nextSecond();
+    fired.push(tick);
+    for (const instance of instances) ran.push(...(await instance.runDurableJob(id, tick)));
+  }
+  expect(ran).toEqual(expect.arrayContaining(fired));
+  expect(ran).toEqual([...new Set(ran)]);
+  expect([await first.list('<'), await second.list('<')]).toEqual([[], []]);
+};
+
 const growsTokens: Check = async (first, second, id) => {
   let last = 0n;
   for (const instance of [first, second, first, second]) {
@@ -118,6 +142,7 @@ export const PROMISES = {
     'a tick runs once': runsTickOnce,
     'a tick runs once for an ID in upper case': inUpperCase(runsTickOnce),
   },
+  durableJobs: { 'a tick runs once while a deploy adds catchUp': runsDurableTicksOnce },
   tokens: {
     'tokens grow': growsTokens,
     'tokens grow for an ID in upper case': inUpperCase(growsTokens),

@@ -51,7 +51,7 @@ async function startSqlite(): Promise<Server> {
   return { url: backend.filename, stop: () => backend.stop() };
 }
 
-const LEASES = ['locks', 'tokens', 'transfers'] as const;
+const LEASES = ['locks', 'tokens', 'transfers', 'durableJobs'] as const;
 const SQL = [...LEASES, 'modes', 'records', 'once'] as const;
 const STORES: Record<InstanceConfig['store'], [() => Promise<Server>, ...(keyof typeof PROMISES)[]]> = {
   redis: [() => RedisServer.start(), ...LEASES, 'modes', 'records'],
