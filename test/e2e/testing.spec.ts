@@ -4,12 +4,13 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { DistributedLock, LOCK_MODULE_OPTIONS, LockModule, LockService } from 'nestjs-distributed-lock';
+import { DistributedLock, LOCK_MODULE_OPTIONS, LockModule, LockService, OnOneInstance } from 'nestjs-distributed-lock';
 import { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { memoryRecords } from 'nestjs-distributed-lock/memory';
 import { redisRecords, redisStore } from 'nestjs-distributed-lock/redis';
 import {
   fakeLockService,
+  fireTick,
   manualClock,
   testIdempotency,
   testLocks,
@@ -248,6 +249,27 @@ describe('without Nest', () => {
     const lockService = fakeLockService();
     const orders = withTestLocks(new OrderService(shop, lockService), lockService);
     await orders.pay('7');
+  });
+
+  const bank = { settled: [] as Date[] };
+  class Settlement {
+    constructor(
+      private readonly locks: LockService,
+      private readonly books: typeof bank,
+    ) {}
+
+    @OnOneInstance({ key: 'settle', catchUp: '3d', retries: 3 })
+    async settle(): Promise<void> {
+      this.books.settled.push(new Date(this.locks.currentTick()!.scheduledAt));
+    }
+  }
+
+  it('settles the night that was missed', async () => {
+    const lockService = fakeLockService();
+    const settlement = withTestLocks(new Settlement(lockService, bank), lockService);
+    const night = new Date('2030-01-01T03:00:00Z');
+    await fireTick(settlement, 'settle', night);
+    expect(bank.settled).toEqual([night]);
   });
 
   class CartController {

@@ -110,6 +110,22 @@ it('jobs.md: the report of each tenant starts once, and each failure is logged',
   expect(errors).toEqual([expect.stringContaining('north'), expect.stringContaining('south')]);
 });
 
+it('jobs.md: the settlement catches up on a night, and repeats a failed one with the same key', async () => {
+  const { Settlement } = await load('class Settlement');
+  const settle = jest.fn<(request: object) => Promise<void>>().mockRejectedValueOnce(new Error('the bank is down'));
+  const useFactory = (locks: LockService): unknown => new Settlement!(locks, { settle });
+  const start = () => boot({}, { providers: [{ provide: Settlement!, useFactory, inject: [LockService] }] });
+  store = testLocks().options.store;
+  const first = await start();
+  await jest.advanceTimersByTimeAsync(1_000);
+  await first.close();
+  await jest.advanceTimersByTimeAsync(3_600_000);
+  await Promise.all([start(), start()]);
+  await jest.advanceTimersByTimeAsync(120_000);
+  const until = new Date('2030-01-01T03:00:00Z');
+  expect(settle.mock.calls).toEqual(Array(2).fill([{ until, idempotencyKey: `settle:${until.getTime()}` }]));
+});
+
 it('jobs.md: two jobs with a common lock each run once, one after the other', async () => {
   const { LedgerJobs } = await load('LedgerJobs');
   const gauge = new Gauge();
