@@ -442,6 +442,18 @@ describe('a deploy that adds catchUp', () => {
     expect(ticks()).toBe('1 2 3 4 5');
   });
 
+  it('does not repeat such a tick if a request of the old instance has failed', async () => {
+    await downtime(CATCH_UP, 1.5, 1.6);
+    const { store } = fleet.locks.options;
+    let writes = 0;
+    const transfer: LockStore['transfer'] = (request) => (writes++ === 0 ? fail() : store.transfer!(request));
+    await fleet.start('old', settle(SHORT_CLAIMS), { store: fleet.storeWith({ transfer }) });
+    await advanceTo(minute(2.5));
+    await fleet.start('new', durable());
+    await elapse(1_000);
+    expect(ticks()).toBe('1 2');
+  });
+
   it('leaves nothing in the store once the option is gone for good', async () => {
     await downtime({ catchUp: '2m' }, 1.5, 1.6);
     await downtime(SHORT_CLAIMS, 10.5, 11);

@@ -5,7 +5,7 @@ import { ownerToken } from '../engine/backend/owner-token.js';
 import { checkedInspect, checkedTransfer } from '../engine/backend/reply-validation.js';
 import { cursorKey, isUnfinished } from '../jobs/cursor.js';
 import type { ClaimedJob, DurableJob } from '../jobs/job.js';
-import { claimKey, claimTtl, type Tick } from '../jobs/tick.js';
+import { claimKey, claimTtl, deadlineOf, type Tick } from '../jobs/tick.js';
 import type { JobContext } from './job-run.js';
 import { StoredCursor } from './stored-cursor.js';
 
@@ -56,12 +56,15 @@ export async function recordPlainRun(
   job: ClaimedJob,
   tick: Tick,
 ): Promise<void> {
-  const found = await new StoredCursor(context, backend, job.key, () => true).read();
+  const givesUp = (): boolean =>
+    context.runtime.engine.shutdownAnnounced.aborted || context.wallClock() >= deadlineOf(tick, job.onOneInstance);
+  const stored = new StoredCursor(context, backend, job.key, givesUp);
+  const found = await stored.read();
   if (found === undefined) return;
   const { next = found.cursor.tick, catchUp = 0 } = found.cursor;
   const isObsolete = next + catchUp + claimTtl(tick, job.onOneInstance, tick.time) < tick.time;
   if (isObsolete && !isUnfinished(found.cursor)) await backend.store.abandon(cursorKey(job.key), found.owner);
-  else if (catchUp > 0) await keepClaim(backend, job, tick, catchUp);
+  else if (catchUp > 0) await stored.persist(() => keepClaim(backend, job, tick, catchUp));
 }
 
 /** Makes the claim of a plain instance last for as long as its tick could be caught up on. */
