@@ -362,6 +362,32 @@ describe('retries', () => {
     expect(skipped).toMatchObject([{ scheduledAt: minute(2), reason: 'late' }]);
   });
 
+  it('report such a tick as late even if an instance that never had it has moved on', async () => {
+    work = ({ tick }) => tick === '1' && fail();
+    const [link, options] = [connection(), { retries: 1, retryDelay: '150s' }];
+    const skipped = eventsOf(await fleet.start('a', settle(options), { store: link.store }), 'jobSkipped');
+    await advanceTo(minute(2.5));
+    await fleet.start('b', settle(options));
+    await advanceTo(minute(3.2));
+    link.isUp = false;
+    await advanceTo(minute(3.7));
+    link.isUp = true;
+    await elapse(5_000);
+    expect(ticks()).toBe('1 1#2 3');
+    expect(skipped).toMatchObject([
+      { scheduledAt: minute(2), reason: 'late' },
+      { scheduledAt: minute(3), reason: 'claimed', holder: 'b' },
+    ]);
+  });
+
+  it('do not report a tick as late that another instance has run for longer than maxDelay', async () => {
+    work = ({ tick }) => tick === '1' && elapse(1.5 * MINUTE);
+    await fleet.start('a', settle(RETRIES));
+    const skipped = eventsOf(await fleet.start('b', settle(RETRIES), { kind: 'worker' }), 'jobSkipped');
+    await advanceTo(minute(2.9));
+    expect(skipped).toMatchObject([1, 2].map((at) => ({ scheduledAt: minute(at), reason: 'claimed', holder: 'a' })));
+  });
+
   it('are not made with retries: 0, which leaves the job plain', async () => {
     work = fail;
     await fleet.start('a', settle({ retries: 0 }));

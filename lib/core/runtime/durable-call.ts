@@ -41,7 +41,8 @@ export class DurableCall<T> {
   readonly #horizon: number;
   /** Who has claimed the call's own tick. */
   #claimant: Claimant | undefined;
-  #lastRead: Cursor | undefined;
+  /** The instance that has started that tick, as far as the cursor tells. */
+  #runner: string | undefined;
   /** How the last run of the call's own tick has ended, if that was here. */
   #outcome: { readonly result: T | undefined } | { readonly error: unknown } | undefined;
 
@@ -125,7 +126,8 @@ export class DurableCall<T> {
       const cursor = { tick, attempt: 0, state: 'new', instance: '', ...this.#after(tick, found?.cursor) } as const;
       found = (await stored.replace(found, cursor)) ?? (await stored.read());
     }
-    const { tick, state } = (this.#lastRead = found.cursor);
+    const { tick, state } = found.cursor;
+    this.#runner = this.#runnerBy(found.cursor);
     const latest = Math.max(this.#horizon, this.context.wallClock()) + onOneInstance.maxClockSkew;
     if (state === 'new' || tick <= latest + onOneInstance.maxDelay) return found;
     throw optionError(
@@ -266,10 +268,18 @@ export class DurableCall<T> {
       this.#emit('jobSkipped', { scheduledAt: next, reason: 'expired' });
   }
 
+  #runnerBy({ tick, state, instance }: Cursor): string | undefined {
+    const own = this.request.tick?.time ?? Infinity;
+    if (state === 'new' || tick < own) return undefined;
+    if (tick === own) return instance;
+    // Without `catchUp`, an instance drops a late tick in silence if that has not fired there.
+    const mayBeDropped = this.#job.durable.catchUp === undefined && own < this.#oldest;
+    return this.#runner ?? (mayBeDropped ? undefined : instance);
+  }
+
   #reportSkip({ time: scheduledAt }: Tick): void {
-    const cursor = this.#lastRead;
-    const hasStarted = cursor !== undefined && cursor.state !== 'new' && cursor.tick >= scheduledAt;
-    const claimant = hasStarted ? { holder: cursor.instance } : this.#claimant?.isDurable ? undefined : this.#claimant;
+    const holder = this.#runner;
+    const claimant = holder !== undefined ? { holder } : this.#claimant?.isDurable ? undefined : this.#claimant;
     const catchesUp = this.#job.durable.catchUp !== undefined;
     if (claimant !== undefined) {
       this.context.headStart.record(this.#job, claimant.holder === this.context.runtime.engine.label);
