@@ -225,6 +225,19 @@ describe('catchUp', () => {
     ]);
   });
 
+  it('reports a crashed run even if the instance that finds it is cut off while recording that', async () => {
+    work = ({ instance }) => instance === 'a' && hang();
+    const kill = await startMortal('a', CATCH_UP);
+    await advanceTo(minute(1.1));
+    kill();
+    const { store } = fleet.locks.options;
+    const transfer: LockStore['transfer'] = (request) => store.transfer!(request).then(() => hang() as Promise<never>);
+    const app = await fleet.start('b', settle(CATCH_UP), { store: fleet.storeWith({ transfer }), shutdownTimeout: 0 });
+    const failed = eventsOf(app, 'jobFailed');
+    await advanceTo(minute(1.9));
+    expect(failed).toMatchObject([{ scheduledAt: minute(1), willRetry: false }]);
+  });
+
   it('runs each period of an interval', async () => {
     await downtime(CATCH_UP, 1.5, 4.5, () => Interval(MINUTE));
     await fleet.start('a', settle(CATCH_UP, Interval(MINUTE)));

@@ -209,10 +209,12 @@ export class DurableCall<T> {
   /** Records the failure of a run whose lock has ended before it. */
   async #recover(found: CursorVersion): Promise<void> {
     const { tick, attempt, instance } = found.cursor;
+    if ((await this.#stored.read())?.owner !== found.owner) return;
     const failed = this.#afterFailure(found.cursor);
-    if ((await this.#stored.replace(found, failed)) === undefined) return;
     const error = new LockLostError(runKey(this.#job.key), `${instance} did not finish its run`);
+    // Before the write, whose reply may never come. No other instance reports the failure once it is recorded.
     this.#emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: isUnfinished(failed) });
+    await this.#stored.replace(found, failed);
   }
 
   async #attempt(found: CursorVersion, tick: number, lock: Lock): Promise<void> {
