@@ -211,6 +211,15 @@ describe('catchUp', () => {
     expect(fleet.log).toContainEqual(expect.stringContaining('keep failing, and are retried: no route to host'));
   });
 
+  it('drops a tick that has become too old during an outage that began with its claim', async () => {
+    await downtime({ catchUp: '2m' }, 0.5, 1.5);
+    const { store } = fleet.locks.options;
+    const acquire: LockStore['acquire'] = (request) => (Date.now() < minute(6.5) ? fail() : store.acquire(request));
+    await fleet.start('a', settle({ catchUp: '2m' }), { store: fleet.storeWith({ acquire }) });
+    await advanceTo(minute(6.9));
+    expect(ticks()).toBe('5 6');
+  });
+
   it('does not repeat a run that has failed or crashed, and reports both', async () => {
     work = ({ tick }) => (tick === '1' ? fail() : tick === '2' && hang());
     const kill = await startMortal('a', CATCH_UP);

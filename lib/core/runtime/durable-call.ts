@@ -152,7 +152,8 @@ export class DurableCall<T> {
       if (time === own?.time) claimant = this.#claimant ??= await claim();
       // Without `catchUp`, only a tick that has fired on some instance is due, and that one has a claim.
       else claimant = await (catchesUp ? claim() : this.#stored.persist(() => inspectClaim(backend, this.#job, tick)));
-      if (claimant?.isDurable) return time;
+      // The request may have outlasted the tick, and with it the claim of a plain instance.
+      if (claimant?.isDurable && time >= this.#oldest) return time;
     }
     return undefined;
   }
