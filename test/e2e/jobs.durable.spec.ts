@@ -502,6 +502,18 @@ describe('a deploy that adds catchUp', () => {
     expect(ticks()).toBe('1 2');
   });
 
+  it('gets past the ticks of old instances even if checking them takes longer than a period', async () => {
+    await downtime(CATCH_UP, 0.5, 0.6);
+    await fleet.start('old', settle());
+    await advanceTo(minute(20.5));
+    const { store } = fleet.locks.options;
+    const acquire: LockStore['acquire'] = (request) => elapse(5_000).then(() => store.acquire(request));
+    const app = await fleet.start('new', settle(CATCH_UP), { store: fleet.storeWith({ acquire }) });
+    const skipped = eventsOf(app, 'jobSkipped');
+    await advanceTo(minute(25.5));
+    expect(skipped.map(({ scheduledAt }) => scheduledAt)).toEqual([21, 22, 23, 24, 25].map(minute));
+  });
+
   it('leaves nothing in the store once the option is gone for good', async () => {
     await downtime({ catchUp: '2m' }, 1.5, 1.6);
     await downtime(SHORT_CLAIMS, 10.5, 11);

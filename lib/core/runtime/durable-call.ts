@@ -163,7 +163,8 @@ export class DurableCall<T> {
     const { cursor } = found;
     const passed = { ...cursor, ...this.#after(this.#horizon, cursor) };
     const isCurrent = passed.next === cursor.next && passed.catchUp === cursor.catchUp;
-    if (isCurrent || (passed.next ?? Infinity) <= this.context.wallClock()) return true;
+    const isOutdated = (passed.next ?? Infinity) <= Math.min(cursor.next ?? Infinity, this.context.wallClock());
+    if (isCurrent || isOutdated) return true;
     if ((await this.#stored.replace(found, passed)) === undefined) return false;
     this.#reportExpired(cursor, this.#horizon);
     return true;
