@@ -1,7 +1,8 @@
 // The command `jobs`. A store has the recent claims, and the cursors of durable jobs, but no schedules.
-import { backlogSince, decodeCursor, isCursorKey, type Cursor } from '../core/jobs/cursor.js';
+import { isCursorKey } from '../core/jobs/cursor.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
 import { canonicalKey } from '../core/keys/index.js';
+import { progressOf, type JobProgress } from '../inspector/job-progress.js';
 import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { aligned, json, nothingFound, print } from './terminal.js';
@@ -13,29 +14,36 @@ interface JobRow {
   readonly lastTick: string | null;
   readonly instance: string | null;
   /** Only a durable job has the following. */
-  readonly state?: Cursor['state'];
+  readonly state?: JobProgress['state'];
   readonly attempt?: number;
   readonly lastSuccess?: string | null;
   readonly backlogSince?: string | null;
+  /** Whether the tick of `backlogSince` is older than `catchUp`, so that at most later ones will run. */
+  readonly backlogExpired?: boolean;
 }
 
 export async function jobsCommand(locks: LockService, asJson: boolean): Promise<number> {
   const { runtime } = locks;
-  const found = await runtime.engine.list(runtime.backend(undefined, 'jobs'), {
-    prefix: CLAIM_PREFIX,
-    limit: MAX_CLAIMS,
-  });
+  const backend = runtime.backend(undefined, 'jobs');
+  const found = await runtime.engine.list(backend, { prefix: CLAIM_PREFIX, limit: MAX_CLAIMS });
   if (found.length === MAX_CLAIMS)
     console.error(`Only ${MAX_CLAIMS} claims were read, so jobs and ticks may be missing.`);
   const entries = found.map(({ key, label }) => ({ ...parseClaimKey(key), label, isCursor: isCursorKey(key) }));
-  // The newest claim of a job stands for it, unless it has a cursor.
-  entries.sort((a, b) => Number(a.isCursor) - Number(b.isCursor) || (a.time ?? 0) - (b.time ?? 0));
+  const claims = entries.filter(({ isCursor }) => !isCursor).sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
+  // The newest claim of a job stands for it, unless it is durable.
   const byJob = new Map<string, JobRow>();
-  for (const { jobKey: job, time, label, isCursor } of entries) {
-    const cursor = isCursor ? decodeCursor(label) : undefined;
-    if (cursor !== undefined) byJob.set(canonicalKey(job), durableRow(job, cursor));
-    else if (!isCursor)
-      byJob.set(canonicalKey(job), { job, lastTick: iso(time) ?? 'start-up', instance: label ?? null });
+  const ticksByJob = new Map<string, number[]>();
+  for (const { jobKey: job, time, label } of claims) {
+    byJob.set(canonicalKey(job), { job, lastTick: iso(time) ?? 'start-up', instance: label ?? null });
+    const ticks = ticksByJob.get(job) ?? [];
+    if (time !== undefined) ticks.push(time);
+    ticksByJob.set(job, ticks);
+  }
+  for (const { jobKey } of entries.filter(({ isCursor }) => isCursor)) {
+    // Unlike a cursor, a claim has the key as the application spells it.
+    const key = byJob.get(jobKey)?.job ?? jobKey;
+    const progress = await progressOf(runtime, { key, backend, claimed: ticksByJob.get(key) ?? [] });
+    if (progress !== undefined) byJob.set(jobKey, durableRow(key, progress));
   }
   const rows = [...byJob.values()].sort((a, b) => (a.job < b.job ? -1 : 1));
   if (asJson) return print(json(rows));
@@ -45,26 +53,36 @@ export async function jobsCommand(locks: LockService, asJson: boolean): Promise<
   return print(aligned([['JOB', 'LAST TICK', 'INSTANCE', ...durableColumns], ...rows.map(cellsOf)]));
 }
 
-function durableRow(job: string, cursor: Cursor): JobRow {
-  const { state, attempt } = cursor;
+function durableRow(job: string, { state, attempt, tick, instance, lastSuccess, backlog }: JobProgress): JobRow {
   return {
     job,
-    lastTick: state === 'new' ? null : iso(cursor.tick),
-    instance: cursor.instance || null,
+    lastTick: state === 'new' ? null : iso(tick),
+    instance: instance || null,
     state,
     attempt,
-    lastSuccess: iso(cursor.lastSuccess),
-    backlogSince: iso(backlogSince(cursor, Date.now())),
+    lastSuccess: iso(lastSuccess),
+    backlogSince: iso(backlog.since),
+    backlogExpired: backlog.since !== null && backlog.ticks === 0,
   };
 }
 
-function cellsOf({ job, lastTick, instance, state, attempt, lastSuccess, backlogSince: since }: JobRow): string[] {
+function cellsOf({
+  job,
+  lastTick,
+  instance,
+  state,
+  attempt,
+  lastSuccess,
+  backlogSince,
+  backlogExpired,
+}: JobRow): string[] {
   const cells = [printable(job), lastTick ?? '-', printable(instance ?? '-')];
   if (state === undefined) return cells;
   const outcome = state === 'new' ? state : `${state} (attempt ${attempt})`;
-  return [...cells, outcome, lastSuccess ?? '-', since ? `since ${since}` : 'none'];
+  const backlog = backlogSince ? `since ${backlogSince}${backlogExpired ? ' (older than catchUp)' : ''}` : 'none';
+  return [...cells, outcome, lastSuccess ?? '-', backlog];
 }
 
-function iso(time: number | undefined): string | null {
-  return time === undefined ? null : new Date(time).toISOString();
+function iso(time: number | null | undefined): string | null {
+  return typeof time === 'number' ? new Date(time).toISOString() : null;
 }

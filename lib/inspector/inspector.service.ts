@@ -214,10 +214,12 @@ export class InspectorService {
   }
 
   private jobs(): Promise<ShownJob[]> {
-    const jobs = this.history.list().map(async (state) => {
-      const { key, store, job, lastTick, nextTick } = state;
-      const progress = await progressOf(this.locks.runtime, state);
-      const locked = progress === undefined ? job?.withoutOverlapping && key : runKey(key);
+    const { runtime } = this.locks;
+    const jobs = this.history.list().map(async ({ key, store, job, timetable, lastTick, nextTick }) => {
+      const backend = runtime.backend(store === undefined ? undefined : { store }, 'LockInspectorModule');
+      const claimed = lastTick === undefined ? [] : [lastTick.time];
+      const progress = await progressOf(runtime, { key, backend, options: job, timetable, claimed });
+      const locked = job?.withoutOverlapping === undefined ? progress && runKey(key) : key;
       return {
         name: this.settings.showKeys || job !== undefined ? key : `hidden ${hashOf(key)}`,
         lastTick: lastTick ?? null,

@@ -1,44 +1,106 @@
-import { backlogSince, cursorKey, decodeCursor, type Cursor } from '../core/jobs/cursor.js';
-import type { Timetable } from '../core/jobs/tick.js';
+// The progress of a durable job, as the inspector and the command line show it.
+import type { Backend } from '../core/engine/backend/backend.js';
+import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from '../core/jobs/cursor.js';
+import type { DurableJob, JobSettings } from '../core/jobs/job.js';
+import { tickAt, type Timetable } from '../core/jobs/tick.js';
+import { inspectClaim, type Claimant } from '../core/runtime/durable-claims.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
-import type { JobState } from './job-history.js';
+import { StoredCursor } from '../core/runtime/stored-cursor.js';
 
-/** Finding a tick of a cron schedule can take a millisecond. */
+/** Each tick costs a search of the cron schedule, and a request for its claim. */
 const MAX_COUNTED_TICKS = 100;
 
 /** What the store knows of a durable job. Times are in milliseconds since the epoch. */
-export interface JobProgress extends Pick<Cursor, 'tick' | 'attempt' | 'state' | 'instance'> {
+export interface JobProgress extends Pick<Cursor, 'tick' | 'attempt' | 'instance'> {
+  /** `interrupted`: the lock of the run has ended before it, as after a crash, and no instance has noticed yet. */
+  readonly state: Cursor['state'] | 'interrupted';
+  /** The scheduled time of the last tick that has succeeded. */
   readonly lastSuccess: number | null;
-  /** The ticks that wait for a run. Unless `isExact`, there can be more. */
-  readonly backlog: { readonly since: number; readonly ticks: number; readonly isExact: boolean } | null;
+  readonly backlog: Backlog;
 }
 
-/** @throws LockUnavailableError if the store fails */
-export async function progressOf(runtime: LockRuntime, state: JobState): Promise<JobProgress | undefined> {
-  const { key, store, job, timetable } = state;
-  if (job !== undefined && job.durable === undefined) return undefined;
-  const backend = runtime.backend(store === undefined ? undefined : { store }, 'The inspector');
-  const cursor = decodeCursor((await runtime.engine.inspect(backend, cursorKey(key)))?.label);
-  if (cursor === undefined) return undefined;
+/** The ticks that wait for a run or a retry. */
+interface Backlog {
+  /** The oldest one. With no `ticks`, it is older than `catchUp`, and it is not known whether later ones wait. */
+  readonly since: number | null;
+  readonly ticks: number;
+  /** Whether `ticks` is the whole count, and not a minimum. */
+  readonly isExact: boolean;
+}
+
+/** What the caller knows of a job, apart from the store. */
+export interface KnownJob {
+  readonly key: string;
+  readonly backend: Backend;
+  readonly options?: Pick<JobSettings, 'durable' | 'onOneInstance'> | undefined;
+  readonly timetable?: Timetable | undefined;
+  /** Ticks that have been claimed, oldest first. */
+  readonly claimed: readonly number[];
+}
+
+/**
+ * Returns `undefined` unless the job is durable.
+ *
+ * @throws LockUnavailableError if the store fails
+ */
+export async function progressOf(runtime: LockRuntime, job: KnownJob): Promise<JobProgress | undefined> {
+  const { engine } = runtime;
+  const { key, backend, options } = job;
+  if (options !== undefined && options.durable === undefined) return undefined;
+  // Before the cursor is read, which may not have a tick that becomes due in the meantime.
+  const now = Date.now();
+  const read = () => engine.inspect(backend, cursorKey(key));
+  const first = await read();
+  const isUnlocked = decodeCursor(first?.label)?.state === 'running' && !(await engine.inspect(backend, runKey(key)));
+  // The run may have ended since the cursor was read.
+  const last = isUnlocked ? await read() : first;
+  const cursor = decodeCursor(last?.label);
+  if (cursor === undefined || (options === undefined && (await isPlainAgain(runtime, job, cursor)))) return undefined;
   const { tick, attempt, instance, lastSuccess = null } = cursor;
-  return {
-    tick,
-    attempt,
-    instance,
-    state: cursor.state,
-    lastSuccess,
-    backlog: backlogOf(cursor, timetable, Date.now()),
-  };
+  const state = isUnlocked && last?.owner === first?.owner ? 'interrupted' : cursor.state;
+  return { tick, attempt, instance, state, lastSuccess, backlog: await backlogOf(runtime, job, cursor, now) };
 }
 
-function backlogOf(cursor: Cursor, timetable: Timetable | undefined, now: number): JobProgress['backlog'] {
-  const since = backlogSince(cursor, now);
-  if (since === undefined) return null;
-  if (timetable === undefined) return { since, ticks: 1, isExact: false };
-  const { next = Infinity, catchUp = 0 } = cursor;
-  const latest = now - timetable.window;
-  let ticks = cursor.state === 'retrying' ? 1 : 0;
-  let time = next > latest ? undefined : timetable.after(Math.max(next, latest - catchUp) - 1);
-  for (; time !== undefined && time <= latest && ticks < MAX_COUNTED_TICKS; time = timetable.after(time)) ticks += 1;
-  return { since, ticks, isExact: ticks < MAX_COUNTED_TICKS };
+/** A cursor outlives the deploy that removes `catchUp` and `retries`. */
+async function isPlainAgain(runtime: LockRuntime, job: KnownJob, cursor: Cursor): Promise<boolean> {
+  const latest = job.claimed.at(-1) ?? -Infinity;
+  return latest > cursor.tick && !(await claimantOf(runtime, job, latest))?.isDurable;
+}
+
+async function backlogOf(runtime: LockRuntime, job: KnownJob, cursor: Cursor, now: number): Promise<Backlog> {
+  const { options, timetable } = job;
+  const { next = Infinity, window = 0 } = cursor;
+  const { catchUp } = options?.durable ?? cursor;
+  const catchesUp = catchUp !== undefined && cursor.catchUp !== undefined;
+  const oldest = now - window - (catchUp ?? options?.onOneInstance?.maxDelay ?? Infinity);
+  const retried = cursor.state === 'retrying' ? [cursor.tick] : [];
+  if (timetable === undefined && catchesUp && next < oldest)
+    return { since: retried[0] ?? next, ticks: retried.length, isExact: false };
+
+  const due =
+    timetable === undefined
+      ? [...new Set([next, ...job.claimed])].filter((time) => time > cursor.tick && time >= oldest && time <= now)
+      : ticksBetween(timetable, Math.max(next, oldest), now);
+  const counted = due.toSorted((a, b) => a - b).slice(0, MAX_COUNTED_TICKS);
+  const claimants = await Promise.all(counted.map((time) => claimantOf(runtime, job, time)));
+  // A plain instance runs the ticks that it claims. One that has fired nowhere runs only with `catchUp`.
+  const waiting = counted.filter((time, index) => claimants[index]?.isDurable ?? (catchesUp && time + window <= now));
+  const ticks = [...retried, ...waiting];
+  const hasNoLaterTick = cursor.next === undefined ? !isUnfinished(cursor) : next > now;
+  const isExact = timetable === undefined ? hasNoLaterTick : counted.length < MAX_COUNTED_TICKS;
+  return { since: ticks[0] ?? null, ticks: ticks.length, isExact };
+}
+
+function ticksBetween(timetable: Timetable, from: number, to: number): number[] {
+  const ticks: number[] = [];
+  let time = from > to ? undefined : timetable.after(from - 1);
+  for (; time !== undefined && time <= to && ticks.length < MAX_COUNTED_TICKS; time = timetable.after(time))
+    ticks.push(time);
+  return ticks;
+}
+
+function claimantOf({ jobs }: LockRuntime, { key, backend }: KnownJob, time: number): Promise<Claimant | undefined> {
+  return new StoredCursor(jobs, backend, key, () => true).persist(() =>
+    inspectClaim(backend, { key } as DurableJob, tickAt(time)),
+  );
 }

@@ -1,4 +1,4 @@
-import { Injectable, Module, type INestApplication } from '@nestjs/common';
+import { Injectable, Module, type INestApplication, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory, type AbstractHttpAdapter } from '@nestjs/core';
 import { Interval } from '@nestjs/schedule';
 import type { AddressInfo } from 'node:net';
@@ -50,13 +50,15 @@ export class InspectedApp {
     adapter: AbstractHttpAdapter,
     store: LockStore,
     options: LockInspectorOptions = {},
+    { imports = [], providers = [] }: Pick<ModuleMetadata, 'imports' | 'providers'> = {},
   ): Promise<InspectedApp> {
     @Module({
       imports: [
         LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }),
         LockInspectorModule.forRoot({ ...options, guard: { canActivate: () => true } }),
+        ...imports,
       ],
-      providers: [Shop],
+      providers: [Shop, ...providers],
     })
     class AppModule {}
     const app = await NestFactory.create(AppModule, adapter, { logger: false });

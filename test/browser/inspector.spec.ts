@@ -1,8 +1,10 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
 import type { Page } from 'playwright-core';
-import { LockService, type Lock } from '../../lib/index.js';
+import { runKey } from '../../lib/core/jobs/cursor.js';
+import { LockService, OnOneInstance, type Lock } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { barriersOf, TestBrowser } from './browser.js';
 import { InspectedApp, Shop } from './inspected-app.js';
@@ -10,6 +12,24 @@ import { InspectedApp, Shop } from './inspected-app.js';
 jest.setTimeout(120_000);
 
 const PHONE = { viewport: { width: 375, height: 740 } };
+
+class Billing {
+  @Cron('* * * * * *')
+  @OnOneInstance({ key: 'invoices', catchUp: '1h' })
+  async invoice(): Promise<void> {}
+
+  @Cron('* * * * * *')
+  @OnOneInstance({ key: 'payouts', catchUp: '1h', retries: 1, retryDelay: '1h' })
+  async payOut(): Promise<void> {
+    throw new Error('the bank is down');
+  }
+
+  @Cron('* * * * * *')
+  @OnOneInstance({ key: 'reminders', catchUp: '1h' })
+  async remind(): Promise<void> {
+    await new Promise(() => undefined);
+  }
+}
 
 describe.each([
   ['Express', () => new ExpressAdapter()],
@@ -72,6 +92,43 @@ describe.each([
     const phone = await browser.open(inspected.url, PHONE);
     await rowOf(phone, 'account:7').waitFor();
     expect(await barriersOf(phone)).toEqual([]);
+  });
+
+  it('shows the last success and the backlog of durable jobs, on desktop and phone', async () => {
+    const billing = { imports: [ScheduleModule.forRoot()], providers: [Billing] };
+    inspected = await InspectedApp.start(adapter(), memoryStore({ singleProcess: true }), {}, billing);
+    const linesOf = async (page: Page, job: string, text: RegExp) => {
+      const lines = await page.locator('#jobs li', { hasText: job }).filter({ hasText: text }).innerText();
+      return lines
+        .replaceAll(/(\w+ \d+, \d+, )?\d\d:\d\d:\d\d [\w+:-]*\w/g, 'T')
+        .replace(/\d+ ticks/, 'N ticks')
+        .split('\n');
+    };
+    for (const options of [undefined, PHONE]) {
+      const page = await browser.open(inspected.url, options);
+      expect(await linesOf(page, 'invoices', /^invoiceslast success(?!.*runs now).*no backlog/s)).toEqual([
+        'invoices',
+        'last success: tick T',
+        'no backlog',
+        'next tick T',
+      ]);
+      const waiting = ['no success yet', 'backlog of N ticks, since T', 'next tick T'];
+      expect(await linesOf(page, 'payouts', /\d ticks/)).toEqual([
+        'payouts',
+        'tick T, attempt 1 on shop-1: failed, to be retried',
+        ...waiting,
+      ]);
+      expect(await linesOf(page, 'reminders', /\d ticks/)).toEqual([
+        'reminders',
+        'tick T, attempt 1 on shop-1: in progress',
+        ...waiting,
+        'runs now on shop-1',
+      ]);
+      expect(await barriersOf(page)).toEqual([]);
+    }
+    const page = await browser.open(inspected.url);
+    await inspected.app.get(LockService).forceRelease(runKey('reminders'));
+    expect(await linesOf(page, 'reminders', /interrupted/)).not.toContain('runs now on shop-1');
   });
 
   it('gives the waiting processes and the waiting calls of this instance their units', async () => {

@@ -5,11 +5,14 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../lib/core/contract/index.js';
 import { ownerToken } from '../../lib/core/engine/backend/owner-token.js';
+import { cursorKey, encodeCursor, runKey, type Cursor } from '../../lib/core/jobs/cursor.js';
 import { claimKey, startupTick, tickAt } from '../../lib/core/jobs/tick.js';
 import { RecordCodec } from '../../lib/idempotency/record-codec.js';
+import { createLockService } from '../../lib/lock-standalone.js';
 import { sqliteRecords, sqliteStore } from '../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../support/compiled.js';
 import { SqliteBackend } from '../support/stores/sqlite-backend.js';
+import { until } from '../support/time.js';
 
 const backend = new SqliteBackend();
 const store: LockStore = sqliteStore({ filename: backend.filename });
@@ -36,10 +39,10 @@ const storeLines = (table: string): string =>
   `The store is: sqlite, ${backend.filename}, table "${table}". Compare that with the application's start-up log.\n` +
   'This command reads only locks. For an idempotency record, use: record KEY.\n';
 
-async function take(key: string, label: string, limit = 1) {
+async function take(key: string, label: string, limit = 1, target = store) {
   const controller = new AbortController();
   const request = { key, owner: ownerToken(), label, mode: modeOf(limit), ttl: 600_000, wait: false };
-  const result = await store.acquire({ ...request, signal: controller.signal, onStatus: () => undefined });
+  const result = await target.acquire({ ...request, signal: controller.signal, onStatus: () => undefined });
   expect(result.acquired).toBe(true);
 }
 
@@ -327,6 +330,86 @@ Result:     { id: 7n, tags: Set(1) { 'a' } }
       status: 2,
       err: '--url must begin with one of: redis:, postgres:, mysql:, sqlite:, mongodb:\n',
     });
+  });
+});
+
+describe('jobs, with durable jobs', () => {
+  const HOUR = 3_600_000;
+  const now = Math.floor(Date.now() / 1_000) * 1_000;
+  const iso = (time: number) => new Date(time).toISOString();
+  const jobStore = sqliteStore({ filename: backend.filename, table: 'jobs' });
+  const jobs = (...args: string[]) => run(['jobs', '--url', url, '--options', '{"table":"jobs"}', ...args]);
+  let endRun: (value?: unknown) => void;
+  const running = new Promise((resolve) => (endRun = resolve));
+  let locks: Awaited<ReturnType<typeof createLockService>>;
+  let calls: Promise<unknown>[];
+
+  /** Writes what an instance leaves behind when it exits. */
+  const leave = (key: string, cursor: Partial<Cursor>) => {
+    const last = { tick: now - 3 * HOUR, attempt: 1, state: 'succeeded', instance: 'shop-0' } as const;
+    return take(cursorKey(key), encodeCursor({ ...last, ...cursor }), 1, jobStore);
+  };
+
+  beforeAll(async () => {
+    locks = await createLockService({ store: jobStore, instance: 'shop-1', logger: false });
+    const call = (key: string, tick: number, options: object, body: () => unknown = () => undefined) =>
+      locks.runJob(key, { tick: new Date(tick), maxDelay: '10m', ...options }, body).catch(() => undefined);
+    const fail = () => Promise.reject(new Error('the bank is down'));
+    const [earlier, retries] = [now - 1_000, { retries: 1, retryDelay: 0 }];
+    for (const key of ['succeeded', 'failed', 'rolled-back']) await call(key, earlier, retries);
+    await call('failed', now, retries, fail);
+    await call('rolled-back', now, {});
+    await call('plain', now, {});
+    const failed = new Promise((resolve) => locks.on('jobFailed', resolve));
+    calls = [call('retrying', now, { retries: 1, retryDelay: '1h' }, fail)];
+    await failed;
+    calls.push(call('running', earlier, retries, () => running));
+    await until(async () => (await locks.inspect(runKey('running'))) !== undefined);
+    calls.push(call('running', now, retries));
+    await until(async () => (await jobStore.inspect(claimKey('running', tickAt(now)))) !== undefined);
+    await leave('new', { state: 'new', attempt: 0, instance: '', next: now + HOUR, catchUp: HOUR });
+    await leave('crashed', { state: 'running' });
+    await leave('missed', { lastSuccess: now - 3 * HOUR, next: now - 2 * HOUR, catchUp: 24 * HOUR });
+    await leave('too-old', { lastSuccess: now - 3 * HOUR, next: now - 2 * HOUR, catchUp: HOUR });
+  });
+  afterAll(async () => {
+    endRun();
+    await Promise.all([locks.close(), ...calls]);
+  });
+
+  it('prints their state, last success and backlog beside the plain jobs', async () => {
+    const [last, before, old, missed] = [now, now - 1_000, now - 3 * HOUR, now - 2 * HOUR].map(iso);
+    const { out, err, status } = await jobs();
+    expect({ err, status }).toEqual({ err: '', status: 0 });
+    expect(out.split('\n').map((line) => line.split(/ {2,}/))).toEqual([
+      ['JOB', 'LAST TICK', 'INSTANCE', 'STATE', 'LAST SUCCESS', 'BACKLOG'],
+      ['crashed', old, 'shop-0', 'interrupted (attempt 1)', '-', 'none'],
+      ['failed', last, 'shop-1', 'failed (attempt 2)', before, 'none'],
+      ['missed', old, 'shop-0', 'succeeded (attempt 1)', old, `since ${missed}`],
+      ['new', '-', '-', 'new', '-', 'none'],
+      ['plain', last, 'shop-1'],
+      ['retrying', last, 'shop-1', 'retrying (attempt 1)', '-', `since ${last}`],
+      ['rolled-back', last, 'shop-1'],
+      ['running', before, 'shop-1', 'running (attempt 1)', '-', `since ${last}`],
+      ['succeeded', before, 'shop-1', 'succeeded (attempt 1)', before, 'none'],
+      ['too-old', old, 'shop-0', 'succeeded (attempt 1)', old, `since ${missed} (older than catchUp)`],
+      [''],
+    ]);
+  });
+
+  it('prints them as JSON', async () => {
+    const rows = JSON.parse((await jobs('--json')).out) as { job: string }[];
+    const empty = { lastSuccess: null, backlogSince: null, backlogExpired: false };
+    const [old, missed] = [now - 3 * HOUR, now - 2 * HOUR].map(iso);
+    const left = { lastTick: old, instance: 'shop-0', attempt: 1 };
+    const behind = { ...left, state: 'succeeded', lastSuccess: old, backlogSince: missed };
+    expect(rows.filter(({ job }) => ['crashed', 'missed', 'new', 'plain', 'too-old'].includes(job))).toEqual([
+      { job: 'crashed', ...left, state: 'interrupted', ...empty },
+      { job: 'missed', ...behind, backlogExpired: false },
+      { job: 'new', lastTick: null, instance: null, state: 'new', attempt: 0, ...empty },
+      { job: 'plain', lastTick: iso(now), instance: 'shop-1' },
+      { job: 'too-old', ...behind, backlogExpired: true },
+    ]);
   });
 });
 

@@ -80,7 +80,7 @@ export function showLeaders(leaders) {
 export function showJobs({ jobs, instance }) {
   showList('jobs', jobs, ({ lastTick, nextTick, running, progress }) => [
     ...(progress
-      ? progressLines(progress, running)
+      ? progressLines(progress)
       : [lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick)]),
     nextTick === null ? '' : `next tick ${time(nextTick)}`,
     running ? `runs now on ${nameOf(running.holder)}` : '',
@@ -91,18 +91,24 @@ function lastTickText({ time: at, instance, overlapped }) {
   return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
 }
 
-function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }, running) {
+function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }) {
   const outcome = {
-    running: running ? 'in progress' : 'not finished',
+    running: 'in progress',
+    interrupted: 'interrupted',
     retrying: 'failed, to be retried',
     failed: 'failed, no retry left',
   }[state];
-  const ticks = backlog && `${backlog.isExact ? '' : 'at least '}${count(backlog.ticks, 'tick')}`;
   return [
     outcome ? `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}` : '',
-    lastSuccess === null ? 'no success yet' : `last success ${time(lastSuccess)}`,
-    backlog === null ? 'no backlog' : `backlog of ${ticks}, since ${time(backlog.since)}`,
+    lastSuccess === null ? 'no success yet' : `last success: tick ${time(lastSuccess)}`,
+    backlogText(backlog),
   ];
+}
+
+function backlogText({ since, ticks, isExact }) {
+  if (since === null) return isExact ? 'no backlog' : '';
+  if (ticks === 0) return `backlog since ${time(since)}, which is older than catchUp`;
+  return `backlog of ${isExact ? '' : 'at least '}${count(ticks, 'tick')}, since ${time(since)}`;
 }
 
 const nameOf = (instance) => instance ?? 'an unknown instance';
