@@ -29,6 +29,8 @@ export const EXPECTED = {
     'instance-killed': 'right',
     'instance-paused': 'right',
     'instance-stopped': 'right',
+    outage: 'fault',
+    durable: 'right',
   },
   transfer: {
     unprotected: 'fault',

@@ -21,6 +21,7 @@ if (hasServer('postgres')) {
       'flash-sale/update',
       'payment-callback/without-lock',
       'cluster-cron/one-instance',
+      'cluster-cron/durable',
       'transfer/together',
       'settlement/fenced',
     ];

@@ -12,6 +12,7 @@ export const tables = (dialect: 'sqlite' | 'postgres'): readonly string[] => [
   `CREATE TABLE IF NOT EXISTS job_run (
      id TEXT PRIMARY KEY, job TEXT NOT NULL, instance TEXT NOT NULL, started DOUBLE PRECISION NOT NULL, ended DOUBLE PRECISION
    )`,
+  'CREATE TABLE IF NOT EXISTS invoice (period_end BIGINT PRIMARY KEY)',
   'CREATE TABLE IF NOT EXISTS account (id TEXT PRIMARY KEY, points INTEGER NOT NULL, fence BIGINT NOT NULL DEFAULT 0)',
   `CREATE TABLE IF NOT EXISTS transfer (
      id TEXT NOT NULL, from_account TEXT NOT NULL, to_account TEXT NOT NULL, points INTEGER NOT NULL,

@@ -1,6 +1,6 @@
 import { expect, it, jest } from '@jest/globals';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
-import { EXPECTED, runs, TIMEOUT_MS } from '../../faults/demo-command.js';
+import { demo, EXPECTED, runs, TIMEOUT_MS } from '../../faults/demo-command.js';
 
 jest.setTimeout(TIMEOUT_MS);
 
@@ -25,6 +25,13 @@ it('on SQLite, every fault occurs without protection and none with it', async ()
   }
   expect(verdicts).toEqual(EXPECTED);
 });
+
+for (const store of (['redlock', 'etcd', 'zookeeper'] as const).filter((name) => hasServer(name))) {
+  it(`says why the durable job does not run on ${store}`, async () => {
+    const { stdout } = await demo('--store', store, 'cluster-cron/durable');
+    expect(stdout).toMatch(/^Skipped: catchUp and retries.*: this store does not keep a job's progress/m);
+  });
+}
 
 for (const [store, strategy] of SMOKE_RUNS.filter(([name]) => hasServer(name))) {
   it(`runs with its locks in ${store}`, async () => {

@@ -16,7 +16,7 @@ const SCENARIOS = {
   ],
   'cluster-cron': [
     'a job every second, on three instances',
-    'plain one-instance instance-killed instance-paused instance-stopped without-overlapping',
+    'plain one-instance instance-killed instance-paused instance-stopped without-overlapping outage durable',
   ],
   transfer: ['concurrent transfers between two accounts', 'unprotected one-by-one together'],
   settlement: ['a slow or paused holder outlasts its lease', 'fixed-ttl renewed paused fenced'],

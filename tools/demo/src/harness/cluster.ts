@@ -21,18 +21,22 @@ export function canPause(): boolean {
   }
 }
 
-/** The cron timer of a job has fired on an instance, or has led to a run. */
+/** The cron timer of a job has fired on an instance, or has led to a run that has started, stalled or completed. */
 export interface TickReport {
-  readonly type: 'timer' | 'run';
+  readonly type: 'timer' | 'run' | 'stalled' | 'completed';
   readonly job: string;
   readonly instance: string;
   /** When the timer fired, in ms since the epoch. */
   readonly firedAt: number;
+  /** The tick that the run was given. It is earlier than the timer if the job catches up or retries. */
+  readonly scheduledAt?: number;
 }
 
 /** The message that tells an instance which cron job to run, if any. */
 export interface JobSchedule {
   readonly job?: string;
+  /** Whether a run waits for the next message after its work, so that it can be killed just before it completes. */
+  readonly stalls?: boolean;
 }
 
 /**
@@ -97,8 +101,8 @@ export class Cluster {
   }
 
   /** Runs only this cron job, or none, on all current and future instances. */
-  schedule(job: string | undefined): void {
-    this.#schedule = { job };
+  schedule(job: string | undefined, { stalls = false } = {}): void {
+    this.#schedule = { job, stalls };
     for (const { worker } of this.#workers.values()) this.#sendSchedule(worker);
   }
 

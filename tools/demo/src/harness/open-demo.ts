@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import 'reflect-metadata';
 import { Database, SCHEMA } from '../../../../sample-app/src/database/database.js';
-import { lockOptions } from '../instance/lock-options.js';
+import { keepsJobProgress, lockOptions } from '../instance/lock-options.js';
 import { Cluster } from './cluster.js';
 import type { Demo, DemoEvent, DemoSettings } from './demo-contract.js';
 import { Partner } from './partner.js';
@@ -70,5 +70,6 @@ async function openParts(
   const sqliteFiles = [database, locks].filter((location) => location.startsWith(folder));
   const cluster = new Cluster(env, sqliteFiles, report);
   onEnd(() => cluster.stopAll());
-  return { db, locks: observer.get(LockService), partner, cluster, quick, listeners, report };
+  const hasJobProgress = keepsJobProgress(locks);
+  return { db, locks: observer.get(LockService), hasJobProgress, partner, cluster, quick, listeners, report };
 }

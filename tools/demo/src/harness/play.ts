@@ -13,6 +13,8 @@ export interface Play extends Scenario {
 
 export interface PlayProtection extends Protection {
   readonly needsFencing?: boolean;
+  /** Whether the strategy has a job with `catchUp` or `retries`. */
+  readonly needsJobProgress?: boolean;
   /** Whether the strategy pauses an instance. */
   readonly pauses?: boolean;
 }

@@ -18,6 +18,8 @@ const RUN_TIMEOUT_MS = 180_000;
 /** The components of an open demo. */
 export interface Parts extends Pick<Run, 'db' | 'quick'> {
   readonly locks: LockService;
+  /** Whether the store accepts a job with `catchUp` or `retries`. */
+  readonly hasJobProgress: boolean;
   readonly partner: Partner;
   readonly cluster: Cluster;
   readonly listeners: Set<(event: DemoEvent) => void>;
@@ -37,11 +39,13 @@ export class PlayedDemo implements Demo {
     const { fencing } = parts.locks.guarantees();
     this.#plays = [flashSale, paymentCallback, clusterCron, transfer, settlement].map((play) => ({
       ...play,
-      protections: play.protections.map(({ needsFencing, pauses, ...protection }) => {
+      protections: play.protections.map(({ needsFencing, needsJobProgress, pauses, ...protection }) => {
         if (pauses && !canPause())
           return { ...protection, unavailable: 'it pauses a process, which this system cannot do' };
         if (needsFencing && fencing === 'none')
           return { ...protection, unavailable: 'this store has no fencing tokens' };
+        if (needsJobProgress && !parts.hasJobProgress)
+          return { ...protection, unavailable: "this store does not keep a job's progress through restarts" };
         return protection;
       }),
     }));

@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import { DatabaseModule } from '../../../../sample-app/src/database/database.module.js';
+import { InvoiceRepository } from '../../../../sample-app/src/cluster-cron/invoice.repository.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { PaymentService } from '../../../../sample-app/src/flash-sale/payment.service.js';
 import { StockRepository } from '../../../../sample-app/src/flash-sale/stock.repository.js';
@@ -19,6 +20,7 @@ import { FlawedSaleController } from './flawed-sale.controller.js';
   providers: [
     FlawedReportService,
     JobRunRepository,
+    InvoiceRepository,
     PaymentService,
     StockRepository,
     AddressService,

@@ -28,6 +28,12 @@ export function lockOptions(location: string, instance: string): LockModuleOptio
   };
 }
 
+/** Whether the store accepts a job with `catchUp` or `retries`. */
+export function keepsJobProgress(location: string): boolean {
+  const store = storeAt(location);
+  return store.transfer !== undefined && !store.isVolatile;
+}
+
 /** Adds the stores that the sample application does not offer. */
 function storeAt(url: string): LockStore {
   if (url.startsWith('redlock:')) {

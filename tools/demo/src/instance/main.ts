@@ -4,12 +4,13 @@ import { SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { NextFunction, Request, Response } from 'express';
 import { AppModule } from '../../../../sample-app/src/app.module.js';
+import { BillingService } from '../../../../sample-app/src/cluster-cron/billing.service.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
 import { SignatureGuard } from '../../../../sample-app/src/payment-callback/signature.guard.js';
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
-import { lockOptions } from './lock-options.js';
+import { keepsJobProgress, lockOptions } from './lock-options.js';
 import { controlJobs, reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
@@ -21,7 +22,7 @@ const partner: PartnerService = {
   },
 };
 
-const moduleRef = await Test.createTestingModule({ imports: [AppModule, FlawedModule] })
+const builder = Test.createTestingModule({ imports: [AppModule, FlawedModule] })
   .setLogger(new ConsoleLogger({ logLevels: ['error', 'warn'] }))
   .overrideProvider(LockConfigService)
   .useValue({ createLockOptions: () => lockOptions(LOCKS, INSTANCE) })
@@ -31,16 +32,16 @@ const moduleRef = await Test.createTestingModule({ imports: [AppModule, FlawedMo
   .useClass(TickReportingRepository)
   // The scenarios compare the layers behind the guard, and send unsigned notices to each of them.
   .overrideGuard(SignatureGuard)
-  .useValue({ canActivate: () => true })
-  .compile();
+  .useValue({ canActivate: () => true });
+if (!keepsJobProgress(LOCKS)) builder.overrideProvider(BillingService).useValue({});
 
-const app = moduleRef.createNestApplication();
+const app = (await builder.compile()).createNestApplication();
 app.enableShutdownHooks();
 app.use((_request: Request, response: Response, next: NextFunction) => {
   response.setHeader('X-Instance', INSTANCE);
   next();
 });
+controlJobs(app.get(SchedulerRegistry));
 await app.init();
 reportTimers(app.get(SchedulerRegistry));
-controlJobs(app.get(SchedulerRegistry));
 await app.listen(0, '127.0.0.1');

@@ -7,6 +7,8 @@ const STOCK = 'sample-app/src/flash-sale/stock.repository.ts';
 const CALLBACK = 'sample-app/src/payment-callback/payment-callback.service.ts';
 const SHIPMENTS = 'sample-app/src/payment-callback/shipment.repository.ts';
 const JOBS = 'sample-app/src/cluster-cron/report.service.ts';
+const BILLING = 'sample-app/src/cluster-cron/billing.service.ts';
+const INVOICES = 'sample-app/src/cluster-cron/invoice.repository.ts';
 const TRANSFER = 'sample-app/src/points/transfer.service.ts';
 const SETTLEMENT = 'sample-app/src/points/settlement.service.ts';
 const ACCOUNTS = 'sample-app/src/points/account.repository.ts';
@@ -39,6 +41,8 @@ export const METHODS: Readonly<Record<ScenarioName, Readonly<Record<string, read
     'instance-killed': [`${JOBS}#sendReport`],
     'instance-paused': [`${JOBS}#sendReport`],
     'instance-stopped': [`${JOBS}#sendReport`],
+    outage: [`${FLAWED_JOBS}#billAtMostOnce`],
+    durable: [`${BILLING}#bill`, `${INVOICES}#addOnce`],
   },
   transfer: {
     unprotected: [`${FLAWED_POINTS}#transferUnprotected`],

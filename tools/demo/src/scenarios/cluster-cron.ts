@@ -8,6 +8,8 @@ import type { Outcome, Play, Run } from '../harness/play.js';
 const TICK_MS = 1_000;
 const TICKS = 3;
 const SLOW_JOB = 'slow-import';
+/** The minimum number of ticks in an outage. It also lasts until the new instances have started. */
+const OUTAGE_TICKS = 2;
 /** How long a run may be outstanding before its tick counts as missed. */
 const RUN_TIMEOUT_MS = 15_000;
 
@@ -16,7 +18,7 @@ export const clusterCron: Play = {
   title: 'Cluster cron: a job every second, on three instances',
   why: '@Cron schedules a job in every process. With three instances, the report is sent three times per tick.',
   lesson:
-    '@OnOneInstance starts each tick on one instance, even if another crashes, pauses or shuts down. Add @WithoutOverlapping to skip the ticks during a slow run.',
+    '@OnOneInstance starts each tick on one instance, even if another crashes, pauses or shuts down. Add @WithoutOverlapping to skip the ticks during a slow run. A killed run and the ticks of a downtime are lost, unless the job has retries and catchUp. A retry repeats work, so use scheduledAt as its idempotency key.',
   protections: [
     { name: 'plain', title: '@Cron alone', faultExpected: true },
     { name: 'one-instance', title: '@OnOneInstance', faultExpected: false },
@@ -24,14 +26,26 @@ export const clusterCron: Play = {
     { name: 'instance-paused', title: '@OnOneInstance, instance paused', faultExpected: false, pauses: true },
     { name: 'instance-stopped', title: '@OnOneInstance, instance stopped', faultExpected: false },
     { name: 'without-overlapping', title: '@WithoutOverlapping, slow job', faultExpected: false },
+    { name: 'outage', title: '@OnOneInstance, outage', faultExpected: true },
+    {
+      name: 'durable',
+      title: 'catchUp and retries, outage',
+      faultExpected: false,
+      needsJobProgress: true,
+    },
   ],
   fault: 'extra or lost runs',
-  settings: settings('the report takes 20 ms', 'the slow job 1.3 s'),
+  settings: settings(
+    'the report takes 20 ms',
+    'the slow job 1.3 s',
+    'an outage kills all instances during a run, and lasts at least 2 s',
+  ),
   figures: [
     { name: 'ticks', title: 'ticks' },
     { name: 'runs', title: 'runs' },
     { name: 'atOnce', title: 'concurrent runs' },
     { name: 'skipped', title: 'skipped ticks' },
+    { name: 'deduplicated', title: 'deduplicated', rare: true },
   ],
 
   async play(run, protection) {
@@ -39,12 +53,17 @@ export const clusterCron: Play = {
     const job = JOBS[protection] ?? 'report';
     // The live counter and the final table share this period, so that they agree.
     const period: Period = { from: Date.now(), until: Infinity };
+    const hasOutage = protection === 'outage' || protection === 'durable';
     run.watch({
       locks: job === SLOW_JOB ? [job] : [],
-      data: () => Promise.resolve({ runs: countTicks(reportsOf(run, job, period)).runs }),
+      data: async (): Promise<Record<string, number>> =>
+        hasOutage
+          ? { runs: countScheduled(reportsFor(run, job), period).runs, invoices: await countInvoices(run, period) }
+          : { runs: countTicks(reportsOf(run, job, period)).runs },
     });
     run.cluster.schedule(job);
     try {
+      if (hasOutage) return await ticksAroundOutage(run, job, period);
       return await (disrupt ? disturbedTicks(run, job, period, disrupt) : regularTicks(run, job, period));
     } finally {
       run.cluster.schedule(undefined);
@@ -53,7 +72,12 @@ export const clusterCron: Play = {
 };
 
 /** The job that each strategy observes. The default is `report`. */
-const JOBS: Readonly<Record<string, string>> = { plain: 'plain', 'without-overlapping': SLOW_JOB };
+const JOBS: Readonly<Record<string, string>> = {
+  plain: 'plain',
+  'without-overlapping': SLOW_JOB,
+  outage: 'plain-billing',
+  durable: 'billing',
+};
 
 interface Disruption {
   readonly description: string;
@@ -88,7 +112,7 @@ async function regularTicks(run: Run, job: string, period: Period): Promise<Outc
   const atOnce = maxConcurrency(await jobRuns(run, job, period));
   const { ticks, runs, missed } = countTicks(reportsOf(run, job, period));
   // This job skips ticks on purpose.
-  return { figures: { ticks, runs, atOnce, skipped: missed.length }, faults: Math.max(0, atOnce - 1) };
+  return { figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 }, faults: Math.max(0, atOnce - 1) };
 }
 
 /** Disrupts the instance that ran the last tick, and observes the following ticks. */
@@ -108,6 +132,67 @@ async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Di
   period.until = tickOf(Date.now()) + TICK_MS;
   await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
   return oneRunPerTick(run, job, period, owner);
+}
+
+/** Kills all instances just before a run completes, and observes the ticks until new ones have run the current one. */
+async function ticksAroundOutage(run: Run, job: string, period: Period): Promise<Outcome> {
+  const { cluster, signal } = run;
+  period.from = (await reportSince(run, job, 'completed', Date.now())).scheduledAt!;
+  cluster.schedule(job, { stalls: true });
+  const { instance } = await reportSince(run, job, 'stalled', period.from);
+  run.step(`${instance} has added an invoice. Before its run completes, all instances are killed`);
+  const killedAt = Date.now();
+  const names = cluster.instances.map(({ name }) => name);
+  // The new ones are forked first, because the harness ends a run that has no instances.
+  const replaced = Promise.all([...names.map(() => cluster.start()), ...names.map((name) => cluster.kill(name))]);
+  cluster.schedule(undefined);
+  await replaced;
+  await setTimeout(Math.max(0, killedAt + OUTAGE_TICKS * TICK_MS - Date.now()), undefined, { signal });
+
+  run.step(`New instances schedule the job after ${Math.round((Date.now() - killedAt) / 1_000)} s`);
+  cluster.schedule(job);
+  // A durable job runs its ticks in order, so none before this one is outstanding.
+  period.until = (await reportSince(run, job, 'completed', Date.now())).scheduledAt! + TICK_MS;
+  const { ticks, runs, skipped, lost, extra } = countScheduled(reportsFor(run, job), period);
+  const invoices = await countInvoices(run, period);
+  run.step(`${ticks - lost} of ${ticks} ticks have completed, and ${runs} runs have added ${invoices} invoices`);
+  const history = await jobRuns(run, job, { from: period.from, until: Infinity });
+  const atOnce = maxConcurrency(
+    history.map((each) => (names.includes(each.instance) ? { ...each, ended: each.ended ?? killedAt } : each)),
+  );
+  return { figures: { ticks, runs, atOnce, skipped, deduplicated: runs - invoices }, faults: lost + extra };
+}
+
+/** Waits for a report of a run whose tick is not before `time`. */
+async function reportSince(run: Run, job: string, type: TickReport['type'], time: number): Promise<TickReport> {
+  for (;;) {
+    const found = reportsFor(run, job).find((each) => each.type === type && each.scheduledAt! >= time);
+    if (found) return found;
+    await setTimeout(20, undefined, { signal: run.signal });
+  }
+}
+
+async function countInvoices({ db }: Run, { from, until }: Period): Promise<number> {
+  const { rows } = await sql<{ time: unknown }>`SELECT period_end AS time FROM invoice
+    WHERE period_end >= ${from}`.execute(db);
+  return rows.filter(({ time }) => Number(time) < until).length;
+}
+
+/**
+ * Compares the runs with the schedule, because no timer fires during an outage. A tick is `skipped` if no run of it has
+ * started, and `lost` if none has completed.
+ */
+export function countScheduled(
+  reports: readonly TickReport[],
+  { from, until }: Period,
+): Record<'ticks' | 'runs' | 'skipped' | 'lost' | 'extra', number> {
+  const ticksOf = (type: TickReport['type']): number[] =>
+    reports.flatMap((each) => (each.type === type ? each.scheduledAt! : [])).filter((at) => at >= from && at < until);
+  const [started, completed] = [ticksOf('run'), ticksOf('completed')];
+  const ticks = (until - from) / TICK_MS;
+  const served = new Set(completed).size;
+  const skipped = ticks - new Set(started).size;
+  return { ticks, runs: started.length, skipped, lost: ticks - served, extra: completed.length - served };
 }
 
 /**
@@ -152,8 +237,13 @@ function tickOf(time: number): number {
   return time - (time % TICK_MS);
 }
 
-function reportsOf({ cluster }: Run, job: string, { from, until }: Period): TickReport[] {
-  return cluster.tickReports.filter((each) => each.job === job && each.firedAt >= from && each.firedAt < until);
+function reportsFor({ cluster }: Run, job: string): TickReport[] {
+  return cluster.tickReports.filter((each) => each.job === job);
+}
+
+/** Returns the reports of the timers that fired in a period. */
+function reportsOf(run: Run, job: string, { from, until }: Period): TickReport[] {
+  return reportsFor(run, job).filter(({ firedAt }) => firedAt >= from && firedAt < until);
 }
 
 /**
@@ -181,7 +271,7 @@ async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: s
   const atOnce = maxConcurrency(await jobRuns(run, job, period));
   const { ticks, runs, extra, missed } = count();
   return {
-    figures: { ticks, runs, atOnce, skipped: missed.length },
+    figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 },
     faults: missed.length + extra,
     problems: ticks === 0 ? ['no tick was observed'] : [],
   };

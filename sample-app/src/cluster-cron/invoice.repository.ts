@@ -1,0 +1,17 @@
+import { Injectable } from '@nestjs/common';
+import { sql } from 'kysely';
+import { Database } from '../database/database.js';
+
+@Injectable()
+export class InvoiceRepository {
+  constructor(private readonly db: Database) {}
+
+  /**
+   * Adds the invoice of a billing period, unless it exists.
+   *
+   * @param periodEnd in milliseconds since the epoch
+   */
+  async addOnce(periodEnd: number): Promise<void> {
+    await sql`INSERT INTO invoice (period_end) VALUES (${periodEnd}) ON CONFLICT DO NOTHING`.execute(this.db);
+  }
+}
