@@ -296,6 +296,14 @@ describe('openTelemetry()', () => {
     for (let call = 0; call < 2; call += 1) await locks.runJob('job', { tick }, () => undefined);
     const jobCalls = (await sdk.points()).filter(({ name }) => name === 'distributed_lock.job.calls');
     expect(jobCalls.map(({ attributes }) => attributes['distributed_lock.outcome'])).toEqual(['started', 'claimed']);
+    const failing = locks.runJob('failing', { tick, retries: 1, retryDelay: 0 }, () => Promise.reject(new Error('no')));
+    await expect(failing).rejects.toThrow('no');
+    const jobRuns = (await sdk.points()).filter(({ name }) => name === 'distributed_lock.job.runs');
+    expect(jobRuns.map(({ attributes }) => attributes['distributed_lock.outcome'])).toEqual([
+      'succeeded',
+      'retrying',
+      'failed',
+    ]);
     await locks.withLock(KEY, () => locks.forceRelease(KEY));
     const taken = await locks.acquire(KEY);
     expect(await locks.tryAcquire(KEY)).toBeNull();

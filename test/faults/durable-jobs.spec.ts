@@ -28,7 +28,9 @@ describe.each(targets)('a durable job on $name', (target) => {
   beforeAll(async () => {
     deployment = await target.deploy();
   }, 120_000);
-  afterAll(() => deployment.stop());
+  afterAll(async () => {
+    await deployment.stop();
+  });
 
   if (['redlock', 'etcd', 'zookeeper'].includes(target.server)) {
     it('is refused', async () => {
