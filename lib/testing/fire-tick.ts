@@ -26,11 +26,11 @@ const readTime = rules.check<Date | number>(
  * await fireTick(app.get(Settlement), 'settle', new Date('2030-01-01T03:00:00Z'));
  * ```
  */
-export async function fireTick<Name extends string, Result>(
-  instance: Record<Name, () => Result>,
+export async function fireTick<Name extends string, T extends Record<Name, () => unknown>>(
+  instance: T,
   method: Name,
   scheduledAt: Date | number,
-): Promise<Awaited<Result> | undefined> {
+): Promise<Awaited<ReturnType<T[Name]>> | undefined> {
   const time = Number(readTime(scheduledAt, 'scheduledAt', CALL_SITE));
   const jobs = Job.allOf(instance, method);
   const job = tickOwner(jobs);
@@ -42,5 +42,5 @@ export async function fireTick<Name extends string, Result>(
   const result = await runner.runTick({ ...job.settingsFor(instance), durable }, { tick: tickAt(time) }, (run) =>
     callForTick(jobs, run, () => instance[method]()),
   );
-  return result as Awaited<Result> | undefined;
+  return result as Awaited<ReturnType<T[Name]>> | undefined;
 }
