@@ -231,7 +231,10 @@ export class DurableCall<T> {
     const running: Cursor = { ...cursor, ...progress, tick, state: 'running', retryAt: undefined, instance };
     const started = await stored.replace(found, running);
     if (started === undefined) return;
-    if (!lock.held || this.#isStopping) return void (await stored.replace(started, cursor));
+    if (!lock.held || this.#isStopping) {
+      await stored.replace(started, cursor);
+      return;
+    }
     if (!isUnfinished(cursor)) this.#reportExpired(cursor, tick - 1);
     headStart.record(this.#job, true);
 
@@ -245,7 +248,10 @@ export class DurableCall<T> {
     );
     const hasFailed = 'error' in outcome;
     if (tick === this.request.tick?.time) this.#outcome = hasFailed && willRetry ? { result: undefined } : outcome;
-    if (hasFailed) return void (await stored.replace(started, this.#afterFailure(running)));
+    if (hasFailed) {
+      await stored.replace(started, this.#afterFailure(running));
+      return;
+    }
 
     // Another instance may have taken this run for a crashed one, but a known success ends all retries.
     const succeeded: Cursor = { ...running, state: 'succeeded', lastSuccess: tick };
