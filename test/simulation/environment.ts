@@ -14,6 +14,8 @@ export interface Environment {
   readonly latency: number;
   /** The time after which a client gives up on a request. */
   readonly timeout: number;
+  /** The module's default lease time, for calls that cannot have their own. */
+  readonly ttl?: number;
   readonly faults: readonly Fault[];
   /** The seed of the choices made during the run, such as the delay of each message. */
   readonly noise: number;

@@ -12,6 +12,7 @@ describe('the simulation', () => {
     ['locks', 160],
     ['leaders', 40],
     ['jobs', 80],
+    ['durable-jobs', 80],
     ['idempotency', 60],
     ['detach', 60],
     ['overload', 12],

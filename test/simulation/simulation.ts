@@ -4,19 +4,21 @@ import { environments, type Environment } from './environment.js';
 import { Timeline } from './model/timeline.js';
 import { World } from './model/world.js';
 import { detachWorkloads } from './workloads/detach/index.js';
+import { durableJobWorkloads } from './workloads/durable-jobs/index.js';
 import { idempotencyWorkloads } from './workloads/idempotency/index.js';
 import { leaderWorkloads } from './workloads/leaders/index.js';
 import { jobWorkloads } from './workloads/jobs/index.js';
 import { lockWorkloads } from './workloads/locks/index.js';
 import { overloadWorkloads } from './workloads/overload/index.js';
 import { transactionWorkloads } from './workloads/transactions/index.js';
-import { findViolation, type Violation, type Workload } from './workloads/workload.js';
+import { findViolation, type Checker, type Violation, type Workload } from './workloads/workload.js';
 
 /** Each workload has its own seeds, so adding one does not change the scenarios of another. */
 export const WORKLOADS: Readonly<Record<string, fc.Arbitrary<Workload>>> = {
   locks: lockWorkloads,
   leaders: leaderWorkloads,
   jobs: jobWorkloads,
+  'durable-jobs': durableJobWorkloads,
   idempotency: idempotencyWorkloads,
   detach: detachWorkloads,
   overload: overloadWorkloads,
@@ -116,18 +118,19 @@ async function play(world: World, workload: Workload): Promise<Violation | undef
     (await finishTasks()) ??
     (await settle()) ??
     checker.atEnd() ??
-    findViolation({ 'no state leaks': leakedState }, world) ??
+    findViolation({ 'no state leaks': () => leakedState(world, checker) }, world) ??
     (await shutDown()) ??
     findViolation({ 'no timer leaks': leakedTimers }, world)
   );
 }
 
-function* leakedState({ server, processes }: World): Iterable<string> {
-  for (const { key, owner } of server.occupants()) yield `${owner} still holds or waits for ${key}`;
+function* leakedState({ server, processes }: World, { isKept }: Checker): Iterable<string> {
+  for (const { key, owner } of server.occupants()) if (!isKept?.(key)) yield `${owner} still holds or waits for ${key}`;
   for (const { host, store, queueCount, shutdownAt } of processes) {
     if (queueCount > 0) yield `${host.name} still has ${queueCount} queues`;
     if (shutdownAt !== Infinity) continue;
-    for (const { name } of store.activeOwners) yield `${name} was neither released nor abandoned`;
+    for (const [{ name }, key] of store.activeOwners)
+      if (!isKept?.(key)) yield `${name} was neither released nor abandoned`;
   }
 }
 

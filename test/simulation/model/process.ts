@@ -43,9 +43,8 @@ export class Process {
     this.store = new StoreClient(host, server, environment);
     const stores = new Map([['default', this.store]]);
     this.#engine = new LockEngine({ stores, label: host.name, handOff: environment.handOff, clock: host });
-    this.#runtime = new LockRuntime(this.#engine, { ...DEFAULT_LOCK_OPTIONS, store: 'default' }, () =>
-      this.wallClock(),
-    );
+    const defaults = { ...DEFAULT_LOCK_OPTIONS, store: 'default', ttl: environment.ttl };
+    this.#runtime = new LockRuntime(this.#engine, defaults, () => this.wallClock());
     this.locks = new LockService(this.#runtime);
   }
 
@@ -72,6 +71,11 @@ export class Process {
     const candidate = new Candidate(this.#engine, campaign, (_, error) => onError(error));
     candidate.add(participant);
     return candidate.run();
+  }
+
+  /** Makes this an application without HTTP, which gives the others a head start for each tick. */
+  becomeWorker(): void {
+    this.#runtime.jobs.headStart.state = () => 'started';
   }
 
   announceShutdown(): void {

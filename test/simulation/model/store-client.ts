@@ -13,6 +13,7 @@ import {
   type Timer,
   type TransferRequest,
 } from '../../../lib/core/contract/index.js';
+import { CLAIM_PREFIX } from '../../../lib/core/jobs/tick.js';
 import type { Environment } from '../environment.js';
 import type { Host, Traffic } from './host.js';
 import type { StoreServer } from './store-server.js';
@@ -50,8 +51,8 @@ export class StoreClient implements LockStore {
   readonly transfer?: LockStore['transfer'];
 
   readonly reports: StatusReport[] = [];
-  /** The owners that hold a key or are requesting one. */
-  readonly activeOwners = new Set<Owner>();
+  /** The owners that hold a key or are requesting one, with that key. */
+  readonly activeOwners = new Map<Owner, string>();
   /** The invariants know that `minHold` ends with a session. */
   readonly allowDataLoss = true;
   readonly #owners = new Map<string, Owner>();
@@ -93,7 +94,7 @@ export class StoreClient implements LockStore {
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const owner = this.#owner(request.owner);
     try {
-      this.activeOwners.add(owner);
+      this.activeOwners.set(owner, request.key);
       return await this.#acquire(owner, request);
     } catch (error) {
       if (!request.signal.aborted) this.#report(request, 'unreachable');
@@ -111,7 +112,9 @@ export class StoreClient implements LockStore {
     const [holder] = await this.#request(`inspect ${key}`, () => this.server.holdersOf(key));
     if (holder === undefined) return undefined;
     if (holder.process !== this.host.name) this.#report({ key, mode: modeOf(holder.limit) }, 'contended');
-    return { label: holder.process, fence: holder.fence };
+    // Only jobs depend on the owner token. Locks have to work without it.
+    const owner = key.startsWith(CLAIM_PREFIX) ? this.server.tokenOf(holder.owner) : undefined;
+    return { label: holder.label, fence: holder.fence, owner };
   }
 
   forceRelease(key: string): Promise<boolean> {
@@ -119,8 +122,8 @@ export class StoreClient implements LockStore {
   }
 
   async #acquire(owner: Owner, request: AcquireRequest): Promise<AcquireResult> {
-    const { key, signal } = request;
-    const applicant = { key, owner: owner.name, process: this.host.name, limit: request.mode.limit };
+    const { key, label, signal } = request;
+    const applicant = { key, owner: owner.name, process: this.host.name, label, limit: request.mode.limit };
     const ttl = this.guarantees.expiry === 'session' ? SESSION_TTL_MS : request.ttl;
     const queues = request.wait && this.guarantees.fifo;
     let wake: (() => void) | undefined;
@@ -183,9 +186,9 @@ export class StoreClient implements LockStore {
     }
   }
 
-  async #transfer({ key, from, owner: token, ttl }: TransferRequest): Promise<StoreHold | undefined> {
+  async #transfer({ key, from, owner: token, label, ttl }: TransferRequest): Promise<StoreHold | undefined> {
     const [previous, owner] = [this.#owner(from), this.#owner(token)];
-    const applicant = { key, owner: owner.name, process: this.host.name, limit: 1 };
+    const applicant = { key, owner: owner.name, process: this.host.name, label, limit: 1 };
     const validUntil = leaseDeadline(this.host.now(), ttl);
     const sequence = ++owner.acquiresSent;
     this.#forget(previous);

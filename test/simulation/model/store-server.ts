@@ -7,12 +7,14 @@ export interface Applicant {
   readonly key: string;
   readonly owner: string;
   readonly process: string;
+  readonly label: string;
   readonly limit: number;
 }
 
 /** One owner's hold on one key, as the store sees it. */
 export interface Grant extends Applicant {
   readonly fence: bigint;
+  readonly grantedAt: number;
   /** The end of the lease, or the time of the release. `forceRelease()` leaves it unchanged. */
   expiresAt: number;
   /** Whether `forceRelease()` has taken the key from this owner, who cannot know that at once. */
@@ -35,6 +37,11 @@ export class StoreServer {
   #queue: QueueEntry[] = [];
 
   constructor(private readonly timeline: Timeline) {}
+
+  tokenOf(name: string): string | undefined {
+    for (const [token, each] of this.ownerNames) if (each === name) return token;
+    return undefined;
+  }
 
   /** Returns everyone who holds or waits for a key. */
   occupants(): Applicant[] {
@@ -142,14 +149,16 @@ export class StoreServer {
     );
   }
 
-  #grant({ key, owner, process, limit }: Applicant, ttl: number): Grant {
+  #grant(applicant: Applicant, ttl: number): Grant {
+    const { now } = this.timeline;
     const fence = BigInt(this.grants.length + 1);
     // A delayed request can win the key again for an owner who still relies on the revoked grant.
-    const revoked = this.grants.some((earlier) => earlier.revoked && earlier.owner === owner);
-    const grant = { key, owner, process, limit, fence, revoked, expiresAt: this.timeline.now + ttl };
+    const revoked = this.grants.some((earlier) => earlier.revoked && earlier.owner === applicant.owner);
+    const grant = { ...applicant, fence, revoked, grantedAt: now, expiresAt: now + ttl };
     this.grants.push(grant);
     this.#holders.push(grant);
-    this.#log(grant, `granted until ${grant.expiresAt}, fence ${fence}`);
+    const label = grant.label === grant.process ? '' : `, label ${grant.label}`;
+    this.#log(grant, `granted until ${grant.expiresAt}, fence ${fence}${label}`);
     return grant;
   }
 

@@ -15,6 +15,8 @@ export interface Checker {
   afterStep(): Violation | undefined;
   /** Called when all tasks have finished and the store has become idle. */
   atEnd(): Violation | undefined;
+  /** Returns whether a key is meant to outlast the run, and so is no leak. */
+  readonly isKept?: (key: string) => boolean;
 }
 
 /** Starts the tasks of an application with `world.spawn()`. */
