@@ -464,12 +464,30 @@ describe('a deploy that adds catchUp', () => {
   const SHORT_CLAIMS = { maxDelay: '1s', maxClockSkew: 0 };
   const durable = () => settle({ ...SHORT_CLAIMS, ...CATCH_UP });
 
+  /** Returns the shared store, with delays for the request and the reply of each acquisition. */
+  function slowClaims(requestDelay: number, replyDelay: number): LockStore {
+    const { store } = fleet.locks.options;
+    return fleet.storeWith({
+      acquire: async (request) => elapse(replyDelay, await elapse(requestDelay).then(() => store.acquire(request))),
+    });
+  }
+
   it.each(['old', 'new'])('runs each tick once if the %s instance claims first', async (first) => {
     for (const name of first === 'old' ? ['old', 'new'] : ['new', 'old'])
       await fleet.start(name, name === 'old' ? settle(SHORT_CLAIMS) : durable());
     await advanceTo(minute(3.5));
     expect(ticks()).toBe('1 2 3');
     expect(runs[0]!.instance).toBe(first);
+  });
+
+  it('does not hand a tick to an old instance when the new one that has claimed it shuts down', async () => {
+    await fleet.start('new', settle(CATCH_UP), { store: slowClaims(1_000, 0) });
+    await fleet.start('old', settle(), { store: slowClaims(10_000, 0) });
+    const leaving = await fleet.start('leaving', settle(CATCH_UP), { store: slowClaims(0, 4_000) });
+    await advanceTo(minute(1) + 3_000);
+    await leaving.close();
+    await advanceTo(minute(1.9));
+    expect(runs).toMatchObject([{ tick: '1', instance: 'new' }]);
   });
 
   it('does not repeat a tick that an old instance ran while the new one had a backlog', async () => {

@@ -13,6 +13,8 @@ interface ClaimRequest {
   readonly key: string;
   /** Default: a random token. */
   readonly owner?: string;
+  /** Whether other processes may act on the claim, so that it must stay when this one gives up. */
+  readonly isShared?: boolean;
   readonly template: string | undefined;
   /** How long the store keeps the claim, in ms. */
   readonly ttl: number;
@@ -45,7 +47,7 @@ export class Claims {
    */
   async claim(
     backend: Backend,
-    { key, owner = ownerToken(), template, ttl, isOverdue, isInterrupted }: ClaimRequest,
+    { key, owner = ownerToken(), isShared = false, template, ttl, isOverdue, isInterrupted }: ClaimRequest,
   ): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
@@ -61,7 +63,7 @@ export class Claims {
         if (cause instanceof LockShutdownError) throw cause;
         const retryable = isRetryable(cause);
         if (!retryable || isOverdue()) {
-          cleaner.abandon(backend, key, owner, ttl);
+          if (!isShared) cleaner.abandon(backend, key, owner, ttl);
           events.emit('unavailable', { key, template, store: backend.name, waited: clock.now() - startedAt, cause });
           throw new LockUnavailableError(`Could not claim "${key}": ${backend.failure(cause)}`, {
             key,
@@ -73,7 +75,7 @@ export class Claims {
       await sleep(clock, backoff(failures, RETRY_BACKOFF));
     }
     // An instance that is still retrying can then win the claim.
-    if (!this.#closed) cleaner.abandon(backend, key, owner, ttl);
+    if (!this.#closed && !isShared) cleaner.abandon(backend, key, owner, ttl);
     throw new LockShutdownError(key);
   }
 

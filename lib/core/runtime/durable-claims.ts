@@ -29,6 +29,7 @@ export async function durableClaim(
   const claim = await engine.claims.claim(backend, {
     key: claimKey(job.key, tick),
     owner: DURABLE_OWNER + ownerToken().slice(DURABLE_OWNER.length),
+    isShared: true,
     template: job.template,
     ttl: claimTtl(tick, job.onOneInstance, context.wallClock()),
     isOverdue: givesUp,
