@@ -490,6 +490,19 @@ describe('a deploy that adds catchUp', () => {
     expect(runs).toMatchObject([{ tick: '1', instance: 'new' }]);
   });
 
+  it('runs a tick that an old instance has claimed without getting the reply', async () => {
+    const { store } = fleet.locks.options;
+    let requests = 0;
+    const acquire: LockStore['acquire'] = async (request) => {
+      const reply = await store.acquire(request);
+      return requests++ === 0 ? elapse(2_000).then(fail) : reply;
+    };
+    await fleet.start('old', settle(), { store: fleet.storeWith({ acquire }) });
+    await fleet.start('new', settle(CATCH_UP), { store: slowClaims(1_000, 0) });
+    await advanceTo(minute(1.9));
+    expect(runs).toMatchObject([{ tick: '1', instance: 'old' }]);
+  });
+
   it('does not repeat a tick that an old instance ran while the new one had a backlog', async () => {
     await downtime(CATCH_UP, 0.5, 2.5);
     work = ({ tick }) => tick === '1' && elapse(2 * MINUTE);

@@ -9,6 +9,14 @@ import type { EngineContext } from './engine-context.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
+/** The start of the owner token of a claim that was extended. The other half is that of its winner. */
+const EXTENDED_OWNER = 'e87e0dede87e0ded';
+
+/** Returns the owner token under which any process extends a claim, and by which its winner still recognizes it. */
+export function extendedOwner(owner: string): string {
+  return EXTENDED_OWNER + owner.slice(EXTENDED_OWNER.length);
+}
+
 interface ClaimRequest {
   readonly key: string;
   /** Default: a random token. */
@@ -98,6 +106,7 @@ export class Claims {
     // A refusal does not prove that there is a winner: the competitor may have withdrawn, for example after missing a
     // quorum.
     const winner = await checkedInspect(store, request.key);
+    if (winner?.owner === extendedOwner(request.owner)) return { won: true };
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
     }

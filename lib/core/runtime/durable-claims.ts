@@ -3,6 +3,7 @@
 import type { Backend } from '../engine/backend/backend.js';
 import { ownerToken } from '../engine/backend/owner-token.js';
 import { checkedInspect, checkedTransfer } from '../engine/backend/reply-validation.js';
+import { extendedOwner } from '../engine/claims.js';
 import { cursorKey, isUnfinished } from '../jobs/cursor.js';
 import type { ClaimedJob, DurableJob } from '../jobs/job.js';
 import { claimKey, claimTtl, deadlineOf, type Tick } from '../jobs/tick.js';
@@ -74,7 +75,8 @@ async function keepClaim({ store }: Backend, job: ClaimedJob, tick: Tick, catchU
   const { owner: from, label = '' } = (await checkedInspect(store, key)) ?? {};
   const ttl = Math.ceil(catchUp + claimTtl(tick, job.onOneInstance, tick.time));
   // The new owner token also keeps the winner from releasing the claim when its own ttl has elapsed.
-  if (from !== undefined) await checkedTransfer(store, { key, from, owner: ownerToken(), label, ttl });
+  if (from !== undefined && from !== extendedOwner(from))
+    await checkedTransfer(store, { key, from, owner: extendedOwner(from), label, ttl });
 }
 
 function claimantOf(owner: string | undefined, holder: string | undefined): Claimant {
