@@ -14,6 +14,10 @@ describe('the simulation', () => {
     expectSeedsToPass('jobs', 400);
   });
 
+  it('finds no violation in the fixed seeds of the durable job workload', () => {
+    expectSeedsToPass('durable-jobs', 400);
+  });
+
   it('finds no violation in the fixed seeds of the idempotency workload', () => {
     expectSeedsToPass('idempotency', 300);
   });
