@@ -107,6 +107,15 @@ async function downtime(
   await advanceTo(minute(to));
 }
 
+/** Creates the cursor of the job. */
+const plant = (label: string) =>
+  fleet.locks.options.store.acquire({
+    ...{ key: cursorKey('settle'), owner: 'a'.repeat(32), label, ttl: 60 * MINUTE, wait: false },
+    mode: { kind: 'exclusive', limit: 1 },
+    signal: new AbortController().signal,
+    onStatus: () => undefined,
+  });
+
 describe('catchUp', () => {
   it('runs the missed ticks at start-up, each once, oldest first and one at a time', async () => {
     await downtime(CATCH_UP, 1.5, 5.5);
@@ -160,6 +169,21 @@ describe('catchUp', () => {
     fleet.locks.reset();
     await advanceTo(minute(6.5));
     expect(ticks()).toBe('1 5 6');
+  });
+
+  it.each([
+    ['an earlier tick', 1.5],
+    ['the run of the last tick', 3.1],
+  ])('repeats nothing if the store restarts from a snapshot with %s', async (_, snapshotAt) => {
+    work = () => elapse(10_000);
+    for (const name of ['a', 'b']) await fleet.start(name, settle({ ...CATCH_UP, ...RETRIES }));
+    await advanceTo(minute(snapshotAt));
+    const snapshot = fleet.locks.holder(cursorKey('settle'))!;
+    await advanceTo(minute(3.5));
+    fleet.locks.reset();
+    await plant(snapshot);
+    await advanceTo(minute(4.9));
+    expect(ticks()).toBe('1 2 3 4');
   });
 
   it('does not invent ticks for the time before the schedule changed', async () => {
@@ -612,14 +636,6 @@ describe('currentTick()', () => {
 });
 
 describe('a cursor that cannot be followed', () => {
-  const plant = (label: string) =>
-    fleet.locks.options.store.acquire({
-      ...{ key: cursorKey('settle'), owner: 'a'.repeat(32), label, ttl: 60 * MINUTE, wait: false },
-      mode: { kind: 'exclusive', limit: 1 },
-      signal: new AbortController().signal,
-      onStatus: () => undefined,
-    });
-
   it.each([
     ['of a later release', '{"v":2,"state":"succeeded"} z', 'a format that this release does not know'],
     ['from a clock that was far ahead', `{"v":1,"tick":${minute(50)},"attempt":1,"state":"succeeded"} z`, 'clocks'],

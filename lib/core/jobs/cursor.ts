@@ -61,11 +61,7 @@ export function isUnfinished({ state }: Cursor): boolean {
   return state === 'running' || state === 'retrying';
 }
 
-/** Returns the oldest tick that is waiting for a run, if there is one. */
-export function backlogSince(
-  { state, tick, next = Infinity, window = 0, catchUp }: Cursor,
-  now: number,
-): number | undefined {
-  if (state === 'retrying') return tick;
-  return catchUp !== undefined && next + window <= now ? next : undefined;
+/** Whether a cursor would run the tick of a finished one again. */
+export function isBehind(cursor: Cursor, finished: Cursor): boolean {
+  return cursor.tick < finished.tick || (cursor.tick === finished.tick && isUnfinished(cursor));
 }

@@ -6,7 +6,7 @@ import { checkedInspect } from '../engine/backend/reply-validation.js';
 import type { Lock } from '../engine/holding/lock.js';
 import type { LockEvents } from '../engine/reporting/lock-events.js';
 import { isLockError, isRetryable, LockLostError, LockUnavailableError } from '../errors/index.js';
-import { isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
+import { isBehind, isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
 import type { DurableJob } from '../jobs/job.js';
 import { deadlineOf, tickAt, type Tick, type Timetable } from '../jobs/tick.js';
 import { canonicalKey } from '../keys/index.js';
@@ -18,6 +18,16 @@ import { StoredCursor, type CursorVersion } from './stored-cursor.js';
 
 /** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
 const POLL_BACKOFF = { initial: 50, max: 2_000 };
+
+export interface DurableContext extends JobContext {
+  readonly headStart: HeadStart;
+  /** For each {@link durableId}, the last cursor that this process has seen with a finished tick. */
+  readonly lastFinished: Map<string, Cursor>;
+}
+
+export function durableId({ name }: Backend, { key }: DurableJob): string {
+  return JSON.stringify([name, key]);
+}
 
 /** What the scheduler, the start-up or `runJob()` asks of a durable job. */
 export interface DurableRequest<T> {
@@ -48,7 +58,7 @@ export class DurableCall<T> {
 
   /** @param isInterrupted returns whether a shutdown has stopped waiting for the call */
   constructor(
-    private readonly context: JobContext & { readonly headStart: HeadStart },
+    private readonly context: DurableContext,
     private readonly backend: Backend,
     private readonly request: DurableRequest<T>,
     private readonly isInterrupted: () => boolean,
@@ -114,22 +124,34 @@ export class DurableCall<T> {
   }
 
   /**
-   * Returns the cursor, and creates it if the job is new or the store has lost its data.
+   * Returns the cursor. Creates it if the job is new or the store has lost its data, and restores it if the store has
+   * gone back to an older version, as Redis does after a crash or a failover.
    *
    * @param since the time after which ticks count, if one has just fired. A start-up may have chosen a later one
    */
   async #read(stored: StoredCursor, since?: number): Promise<CursorVersion> {
     const { name, key, onOneInstance } = this.#job;
+    const { lastFinished, wallClock } = this.context;
+    const id = durableId(this.backend, this.#job);
     let found = await stored.read();
-    while (found === undefined || (found.cursor.state === 'new' && found.cursor.tick > (since ?? Infinity))) {
-      const tick = since ?? this.context.wallClock();
-      const cursor = { tick, attempt: 0, state: 'new', instance: '', ...this.#after(tick, found?.cursor) } as const;
-      found = (await stored.replace(found, cursor)) ?? (await stored.read());
+    for (;;) {
+      if (found === undefined) lastFinished.delete(id);
+      const known = lastFinished.get(id);
+      let repair: Cursor;
+      if (found === undefined || (found.cursor.state === 'new' && found.cursor.tick > (since ?? Infinity))) {
+        const tick = since ?? wallClock();
+        repair = { tick, attempt: 0, state: 'new', instance: '', ...this.#after(tick, found?.cursor) };
+      } else if (known !== undefined && isBehind(found.cursor, known)) repair = known;
+      else break;
+      found = (await stored.replace(found, repair)) ?? (await stored.read());
     }
     const { tick, state } = found.cursor;
     this.#runner = this.#runnerBy(found.cursor);
-    const latest = Math.max(this.#horizon, this.context.wallClock()) + onOneInstance.maxClockSkew;
-    if (state === 'new' || tick <= latest + onOneInstance.maxDelay) return found;
+    if (state === 'new') return found;
+    if (tick <= Math.max(this.#horizon, wallClock()) + onOneInstance.maxClockSkew + onOneInstance.maxDelay) {
+      if (!isUnfinished(found.cursor)) lastFinished.set(id, found.cursor);
+      return found;
+    }
     throw optionError(
       name,
       `the job "${key}" has already run its tick of ${new Date(tick).toISOString()}, and runs no earlier one. ` +

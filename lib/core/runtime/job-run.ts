@@ -7,6 +7,9 @@ import type { JobSettings } from '../jobs/job.js';
 import { UNTIL_RELEASED, type LockOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
 
+/** Bounds the memory of an application that names jobs after its data. */
+export const MAX_REMEMBERED_JOBS = 10_000;
+
 export interface JobContext {
   readonly runtime: LockRuntime;
   /** Returns the scheduler's current time, in ms since the epoch. */

@@ -1,13 +1,15 @@
+import { ForgetfulMap } from '../../utils/forgetful-map.js';
 import type { Backend } from '../engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
+import type { Cursor } from '../jobs/cursor.js';
 import { isClaimed, isDurable, type JobSettings } from '../jobs/job.js';
 import { keepsCursors, requireJobSupport } from '../jobs/store-support.js';
 import { claimKey, claimTtl, deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
 import type { ContendedInfo } from '../options/index.js';
-import { DurableCall, type DurableRequest } from './durable-call.js';
+import { DurableCall, durableId, type DurableContext, type DurableRequest } from './durable-call.js';
 import { recordPlainRun } from './durable-claims.js';
 import { HeadStart } from './head-start.js';
-import { currentTick, lockOptions, reportRun, subjectOf, type JobContext, type ScheduledRun } from './job-run.js';
+import { currentTick, lockOptions, MAX_REMEMBERED_JOBS, reportRun, subjectOf, type ScheduledRun } from './job-run.js';
 import type { LockRuntime } from './lock-runtime.js';
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
@@ -19,8 +21,9 @@ export interface Due {
 }
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
-export class JobRunner implements JobContext {
+export class JobRunner implements DurableContext {
   readonly headStart: HeadStart;
+  readonly lastFinished = new ForgetfulMap<string, Cursor>(MAX_REMEMBERED_JOBS);
   readonly #runsWithoutLock = new Set<LockEventSubject>();
   /** The last call of each durable job that has one in progress. */
   readonly #durableCalls = new Map<string, Promise<unknown>>();
@@ -123,7 +126,7 @@ export class JobRunner implements JobContext {
 
   /** The calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. */
   #runDurably<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
-    const id = JSON.stringify([backend.name, request.job.key]);
+    const id = durableId(backend, request.job);
     return this.runtime.engine.runTask(describe(request.job), (isInterrupted) => {
       const call = new DurableCall(this, backend, request, isInterrupted);
       const earlier = this.#durableCalls.get(id);
