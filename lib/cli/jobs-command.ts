@@ -2,7 +2,7 @@
 import { isCursorKey } from '../core/jobs/cursor.js';
 import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
 import { canonicalKey } from '../core/keys/index.js';
-import { progressOf, type JobProgress } from '../inspector/job-progress.js';
+import { progressOf, type JobProgress } from '../core/runtime/job-inspection.js';
 import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { aligned, json, nothingFound, print } from './terminal.js';

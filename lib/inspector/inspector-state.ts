@@ -3,7 +3,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { modeOf, type LockMode } from '../core/contract/index.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import type { LockHolder, LockInspection } from '../core/runtime/inspection.js';
-import type { JobProgress } from './job-progress.js';
+import type { JobProgress } from '../core/runtime/job-inspection.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 

@@ -4,6 +4,7 @@ import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import { runKey } from '../core/jobs/cursor.js';
 import { searchAsTyped, withoutWildcard } from '../core/keys/index.js';
 import type { LockInspection } from '../core/runtime/inspection.js';
+import { progressOf } from '../core/runtime/job-inspection.js';
 import { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { DeclaredLocks } from './declared-locks.js';
@@ -21,7 +22,6 @@ import {
   type Unavailable,
 } from './inspector-state.js';
 import { JobHistory } from './job-history.js';
-import { progressOf } from './job-progress.js';
 import { MINUTES, RecentEvents } from './recent-events.js';
 
 /** The largest `limit` that `LockService.list()` accepts. */

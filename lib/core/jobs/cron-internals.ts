@@ -1,5 +1,6 @@
 // `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed
 // but not documented.
+import { ForgetfulMap } from '../../utils/forgetful-map.js';
 import { hasMethod, optionError } from '../options/index.js';
 
 /** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
@@ -26,8 +27,7 @@ const CRON_RESOLUTION_MS = 1_000;
  * The results of searches, by schedule, direction and second. A search takes milliseconds, and thousands of jobs can be
  * due together, whether they share a `CronJob` or each has its own.
  */
-const searchResults = new Map<string, number>();
-const MAX_SEARCH_RESULTS = 1_000;
+const searchResults = new ForgetfulMap<string, number>(1_000);
 
 /**
  * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
@@ -64,7 +64,6 @@ function search(job: Pick<CronJobLike, 'cronTime'>, time: number, find: typeof s
   const second = Math.floor(time / CRON_RESOLUTION_MS);
   const id = JSON.stringify([find === searchForwards, second, Object.entries(schedule)]);
   const found = searchResults.get(id) ?? find(nextAfterIn(schedule), time);
-  if (searchResults.size >= MAX_SEARCH_RESULTS) searchResults.clear();
   searchResults.set(id, found);
   return found;
 }

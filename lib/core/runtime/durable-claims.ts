@@ -43,8 +43,8 @@ export async function durableClaim(
   return claimant;
 }
 
-export async function inspectClaim({ store }: Backend, job: DurableJob, tick: Tick): Promise<Claimant | undefined> {
-  const claim = await checkedInspect(store, claimKey(job.key, tick));
+export async function inspectClaim({ store }: Backend, jobKey: string, tick: Tick): Promise<Claimant | undefined> {
+  const claim = await checkedInspect(store, claimKey(jobKey, tick));
   return claim && claimantOf(claim.owner, claim.label);
 }
 

@@ -1,18 +1,17 @@
 import { sleep } from '../../utils/clock.js';
+import { ForgetfulMap } from '../../utils/forgetful-map.js';
 import type { Backend } from '../engine/backend/backend.js';
 import { checkedInspect } from '../engine/backend/reply-validation.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import type { JobSettings } from '../jobs/job.js';
 import { claimKey, intervalTick, type Tick } from '../jobs/tick.js';
+import { MAX_REMEMBERED_JOBS } from './job-run.js';
 
 /** `started`: a worker or a script, which cannot be told apart. `starting` includes a start-up that has failed. */
 export type InstanceState = 'listening' | 'started' | 'starting';
 
 /** How long an instance leaves a tick to the others, in ms. The gaps exceed the usual difference between two clocks. */
 const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 800 };
-
-/** Bounds the memory of an application that names jobs after its data. */
-const MAX_REMEMBERED_JOBS = 10_000;
 
 /**
  * Leaves ticks to the instances that are least likely to exit during a run. A worker keeps the jobs that nobody else
@@ -21,7 +20,7 @@ const MAX_REMEMBERED_JOBS = 10_000;
 export class HeadStart {
   /** Set by the Nest module. */
   state: () => InstanceState = () => 'listening';
-  readonly #ranLastTick = new Set<string>();
+  readonly #ranLastTick = new ForgetfulMap<string, boolean>(MAX_REMEMBERED_JOBS);
 
   constructor(
     private readonly engine: LockEngine,
@@ -38,7 +37,7 @@ export class HeadStart {
     const state = this.state();
     const { reach } = backend.store.guarantees;
     if (state === 'listening' || reach === 'thread' || reach === 'process') return false;
-    const rank = state === 'started' && this.#ranLastTick.has(key) ? 'ranLastTick' : state;
+    const rank = state === 'started' && this.#ranLastTick.get(key) ? 'ranLastTick' : state;
     const now = this.wallClock();
     let start = tick === undefined || tick.window > 0 ? now : Math.min(tick.time, now);
     // The timer of an interval fires anywhere in its period, so the instance that has the job may be later than this.
@@ -53,8 +52,6 @@ export class HeadStart {
   }
 
   record({ key }: JobSettings, hasRun: boolean): void {
-    if (this.#ranLastTick.size === MAX_REMEMBERED_JOBS) this.#ranLastTick.clear();
-    if (hasRun && this.state() === 'started') this.#ranLastTick.add(key);
-    else this.#ranLastTick.delete(key);
+    this.#ranLastTick.set(key, hasRun && this.state() === 'started');
   }
 }

@@ -6,8 +6,9 @@ import { isClaimed, isDurable, type JobSettings } from '../jobs/job.js';
 import { keepsCursors, requireJobSupport } from '../jobs/store-support.js';
 import { claimKey, claimTtl, deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
 import type { ContendedInfo } from '../options/index.js';
-import { DurableCall, durableId, type DurableContext, type DurableRequest } from './durable-call.js';
+import { DurableCall } from './durable-call.js';
 import { recordPlainRun } from './durable-claims.js';
+import { durableId, DurableProgress, type DurableContext, type DurableRequest } from './durable-progress.js';
 import { HeadStart } from './head-start.js';
 import { currentTick, lockOptions, MAX_REMEMBERED_JOBS, reportRun, subjectOf, type ScheduledRun } from './job-run.js';
 import type { LockRuntime } from './lock-runtime.js';
@@ -128,7 +129,7 @@ export class JobRunner implements DurableContext {
   #runDurably<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
     const id = durableId(backend, request.job);
     return this.runtime.engine.runTask(describe(request.job), (isInterrupted) => {
-      const call = new DurableCall(this, backend, request, isInterrupted);
+      const call = new DurableCall(new DurableProgress(this, backend, request), isInterrupted);
       const earlier = this.#durableCalls.get(id);
       const result = Promise.all([call.announce(), earlier]).then(() => call.finish());
       const ended = Promise.allSettled([result, earlier]).then(() => {

@@ -1,11 +1,11 @@
 // The progress of a durable job, as the inspector and the command line show it.
-import type { Backend } from '../core/engine/backend/backend.js';
-import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from '../core/jobs/cursor.js';
-import type { DurableJob, JobSettings } from '../core/jobs/job.js';
-import { tickAt, type Timetable } from '../core/jobs/tick.js';
-import { inspectClaim, type Claimant } from '../core/runtime/durable-claims.js';
-import type { LockRuntime } from '../core/runtime/lock-runtime.js';
-import { StoredCursor } from '../core/runtime/stored-cursor.js';
+import type { Backend } from '../engine/backend/backend.js';
+import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
+import type { JobSettings } from '../jobs/job.js';
+import { tickAt, type Timetable } from '../jobs/tick.js';
+import { inspectClaim, type Claimant } from './durable-claims.js';
+import type { LockRuntime } from './lock-runtime.js';
+import { StoredCursor } from './stored-cursor.js';
 
 /** Each tick costs a search of the cron schedule, and a request for its claim. */
 const MAX_COUNTED_TICKS = 100;
@@ -100,7 +100,5 @@ function ticksBetween(timetable: Timetable, from: number, to: number): number[] 
 }
 
 function claimantOf({ jobs }: LockRuntime, { key, backend }: KnownJob, time: number): Promise<Claimant | undefined> {
-  return new StoredCursor(jobs, backend, key, () => true).persist(() =>
-    inspectClaim(backend, { key } as DurableJob, tickAt(time)),
-  );
+  return new StoredCursor(jobs, backend, key, () => true).persist(() => inspectClaim(backend, key, tickAt(time)));
 }

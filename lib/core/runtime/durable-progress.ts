@@ -1,0 +1,127 @@
+import type { Backend } from '../engine/backend/backend.js';
+import type { LockEvents } from '../engine/reporting/lock-events.js';
+import { isBehind, isUnfinished, type Cursor } from '../jobs/cursor.js';
+import type { DurableJob } from '../jobs/job.js';
+import type { Tick, Timetable } from '../jobs/tick.js';
+import { optionError } from '../options/index.js';
+import type { HeadStart } from './head-start.js';
+import { subjectOf, type JobContext, type ScheduledRun } from './job-run.js';
+import { StoredCursor, type CursorVersion } from './stored-cursor.js';
+
+export interface DurableContext extends JobContext {
+  readonly headStart: HeadStart;
+  /** For each {@link durableId}, the last cursor that this process has seen with a finished tick. */
+  readonly lastFinished: Map<string, Cursor>;
+}
+
+export function durableId({ name }: Backend, { key }: DurableJob): string {
+  return JSON.stringify([name, key]);
+}
+
+/** What the scheduler, the start-up or `runJob()` asks of a durable job. */
+export interface DurableRequest<T> {
+  readonly job: DurableJob;
+  /** The tick that has fired, or `undefined` to look only for what earlier ticks have left. */
+  readonly tick: Tick | undefined;
+  /** `undefined` if only the caller knows the schedule. */
+  readonly timetable: Timetable | undefined;
+  readonly call: (run: ScheduledRun) => T | Promise<T>;
+}
+
+/** The progress of a durable job as one request sees it: the cursor, read against the request's schedule and clock. */
+export class DurableProgress<T> {
+  readonly job: DurableJob;
+  /** Repeats its requests until a shutdown begins. */
+  readonly stored: StoredCursor;
+  /** Later ticks have requests of their own. */
+  readonly horizon: number;
+
+  constructor(
+    readonly context: DurableContext,
+    readonly backend: Backend,
+    readonly request: DurableRequest<T>,
+  ) {
+    this.job = request.job;
+    this.stored = this.storedUntil(() => this.isStopping);
+    this.horizon = request.tick?.time ?? context.wallClock();
+  }
+
+  /**
+   * Returns the cursor. Creates it if the job is new or the store has lost its data, and restores it if the store has
+   * gone back to an older version, as Redis does after a crash or a failover.
+   *
+   * @param since the time after which ticks count, if one has just fired. A start-up may have chosen a later one
+   */
+  async read(stored: StoredCursor, since?: number): Promise<CursorVersion> {
+    const { name, key, onOneInstance } = this.job;
+    const { lastFinished, wallClock } = this.context;
+    const id = durableId(this.backend, this.job);
+    let found = await stored.read();
+    for (;;) {
+      if (found === undefined) lastFinished.delete(id);
+      const known = lastFinished.get(id);
+      let repair: Cursor;
+      if (found === undefined || (found.cursor.state === 'new' && found.cursor.tick > (since ?? Infinity))) {
+        const tick = since ?? wallClock();
+        repair = { tick, attempt: 0, state: 'new', instance: '', ...this.after(tick, found?.cursor) };
+      } else if (known !== undefined && isBehind(found.cursor, known)) repair = known;
+      else break;
+      found = (await stored.replace(found, repair)) ?? (await stored.read());
+    }
+    const { tick, state } = found.cursor;
+    if (state === 'new') return found;
+    if (tick <= Math.max(this.horizon, wallClock()) + onOneInstance.maxClockSkew + onOneInstance.maxDelay) {
+      if (!isUnfinished(found.cursor)) lastFinished.set(id, found.cursor);
+      return found;
+    }
+    throw optionError(
+      name,
+      `the job "${key}" has already run its tick of ${new Date(tick).toISOString()}, and runs no earlier one. ` +
+        'Correct the clocks of all instances. If that time is still too far ahead, give the job a new key',
+    );
+  }
+
+  /** Returns what a cursor says of the ticks after `time`. */
+  after(time: number, cursor: Cursor | undefined): Pick<Cursor, 'next' | 'window' | 'catchUp'> {
+    const { catchUp = cursor?.catchUp } = this.job.durable;
+    return { next: this.request.timetable?.after(time), window: this.window || undefined, catchUp };
+  }
+
+  /** Reports that the cursor has moved past ticks that were too old, up to the time `until`. */
+  reportExpired(cursor: Cursor, until: number): void {
+    const { next = Infinity } = cursor;
+    if (this.catchesUp(cursor) && next <= until && next < this.oldest && next !== this.request.tick?.time)
+      this.emit('jobSkipped', { scheduledAt: next, reason: 'expired' });
+  }
+
+  /** Ticks that were missed before an instance had the option are not caught up on. */
+  catchesUp(cursor: Cursor): boolean {
+    return this.job.durable.catchUp !== undefined && cursor.catchUp !== undefined;
+  }
+
+  get isStopping(): boolean {
+    return this.context.runtime.engine.shutdownAnnounced.aborted;
+  }
+
+  get window(): number {
+    return this.request.timetable?.window ?? 0;
+  }
+
+  /** The time of the oldest tick that may still start. */
+  get oldest(): number {
+    const { durable, onOneInstance } = this.job;
+    return this.context.wallClock() - this.window - (durable.catchUp ?? onOneInstance.maxDelay);
+  }
+
+  storedUntil(givesUp: () => boolean): StoredCursor {
+    return new StoredCursor(this.context, this.backend, this.job.key, givesUp);
+  }
+
+  emit<E extends 'jobDelayed' | 'jobFailed' | 'jobSkipped'>(
+    name: E,
+    details: Omit<LockEvents[E], 'key' | 'store' | 'template'>,
+  ): void {
+    const event = { ...subjectOf(this.job, this.backend), ...details } as LockEvents[E];
+    this.context.runtime.engine.events.emit(name, event);
+  }
+}

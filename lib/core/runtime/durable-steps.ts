@@ -1,0 +1,106 @@
+import { onAbort } from '../../utils/cancellation.js';
+import type { Lock } from '../engine/holding/lock.js';
+import { isRetryable, LockLostError, LockUnavailableError } from '../errors/index.js';
+import { isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
+import type { DurableProgress } from './durable-progress.js';
+import { lockOptions, reportRun, subjectOf } from './job-run.js';
+import type { CursorVersion } from './stored-cursor.js';
+
+/**
+ * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has read,
+ * so a step that has lost a race has no effect.
+ */
+export class DurableSteps<T> {
+  /** How the last run of the request's own tick has ended, if that was here. */
+  outcome: { readonly result: T | undefined } | { readonly error: unknown } | undefined;
+
+  /** @param isInterrupted returns whether a shutdown has stopped waiting for the request */
+  constructor(
+    private readonly progress: DurableProgress<T>,
+    private readonly isInterrupted: () => boolean,
+  ) {}
+
+  /** Takes the job's lock, and runs the tick or deals with its crashed run. Returns `false` without the lock. */
+  take(found: CursorVersion, due: number): Promise<boolean> {
+    const { progress } = this;
+    const { key, withoutOverlapping } = progress.job;
+    const keys = withoutOverlapping === undefined ? runKey(key) : [key, runKey(key)];
+    const options = {
+      ...lockOptions(progress.job),
+      onContended: 'skip',
+      onLost: 'report',
+      ignoreTransaction: true,
+    } as const;
+    return new Promise<boolean | undefined>((resolve, reject) => {
+      const step = async (lock: Lock): Promise<true> => {
+        // A run that hangs must not keep this instance from the next one.
+        if (withoutOverlapping?.maxHold !== undefined) onAbort(lock.signal, () => resolve(true));
+        await (found.cursor.state === 'running' ? this.#recover(found) : this.#attempt(found, due, lock));
+        return true;
+      };
+      progress.context.runtime.withLock(keys, options, step).then(resolve, reject);
+    }).then(Boolean, (error: unknown) => {
+      if (error instanceof LockLostError || (error instanceof LockUnavailableError && isRetryable(error))) return false;
+      throw error;
+    });
+  }
+
+  /** Records the failure of a run whose lock has ended before it. */
+  async #recover(found: CursorVersion): Promise<void> {
+    const { progress } = this;
+    const { tick, attempt, instance } = found.cursor;
+    if ((await progress.stored.read())?.owner !== found.owner) return;
+    const failed = this.#afterFailure(found.cursor);
+    const error = new LockLostError(runKey(progress.job.key), `${instance} did not finish its run`);
+    // Before the write, whose reply may never come. No other instance reports the failure once it is recorded.
+    progress.emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: isUnfinished(failed) });
+    await progress.stored.replace(found, failed);
+  }
+
+  async #attempt(found: CursorVersion, tick: number, lock: Lock): Promise<void> {
+    const { progress } = this;
+    const { runtime, headStart } = progress.context;
+    const { cursor } = found;
+    // A shutdown waits for these writes: without them, another instance would take the run for a crashed one.
+    const stored = progress.storedUntil(this.isInterrupted);
+    const next = isUnfinished(cursor)
+      ? { attempt: cursor.attempt + 1 }
+      : { attempt: 1, ...progress.after(tick, cursor) };
+    const instance = runtime.engine.label;
+    const running: Cursor = { ...cursor, ...next, tick, state: 'running', retryAt: undefined, instance };
+    const started = await stored.replace(found, running);
+    if (started === undefined) return;
+    if (!lock.held || progress.isStopping) {
+      await stored.replace(started, cursor);
+      return;
+    }
+    if (!isUnfinished(cursor)) progress.reportExpired(cursor, tick - 1);
+    headStart.record(progress.job, true);
+
+    const { attempt } = running;
+    const willRetry = attempt <= progress.job.durable.retries;
+    const about = { ...subjectOf(progress.job, progress.backend), scheduledAt: tick, attempt };
+    const call = () => progress.request.call({ time: tick, deadline: undefined, attempt });
+    const outcome = await reportRun(runtime.engine, about, call, willRetry).then(
+      (result) => ({ result }),
+      (error: unknown) => ({ error }),
+    );
+    const hasFailed = 'error' in outcome;
+    if (tick === progress.request.tick?.time) this.outcome = hasFailed && willRetry ? { result: undefined } : outcome;
+    if (hasFailed) {
+      await stored.replace(started, this.#afterFailure(running));
+      return;
+    }
+
+    // Another instance may have taken this run for a crashed one, but a known success ends all retries.
+    const succeeded: Cursor = { ...running, state: 'succeeded', lastSuccess: tick };
+    for (let last: CursorVersion | undefined = started; last && last.cursor.tick <= tick; last = await stored.read())
+      if ((await stored.replace(last, succeeded)) !== undefined) return;
+  }
+
+  #afterFailure(cursor: Cursor): Cursor {
+    const { retries, retryDelay } = this.progress.job.durable;
+    if (cursor.attempt > retries) return { ...cursor, state: 'failed' };
+    return { ...cursor, state: 'retrying', retryAt: Math.ceil(this.progress.context.wallClock() + retryDelay) };
+  }
+}
