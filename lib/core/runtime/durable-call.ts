@@ -87,6 +87,8 @@ export class DurableCall<T> {
         if (await this.#awaitTurn(cursor, due)) continue;
       }
       if (isBusy || !(await this.steps.take(found, due))) await this.#sleep(backoff(polls++, POLL_BACKOFF));
+      // SQLite replies without a turn of the event loop, so a backlog could keep requests and renewals from running.
+      else if (due < progress.horizon) await this.#sleep(0);
     }
   }
 
