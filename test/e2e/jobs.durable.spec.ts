@@ -617,6 +617,23 @@ describe('runJob()', () => {
     expect(ticks()).toBe('1 2 3 4 5');
   });
 
+  it('lets other work run during a backlog, although the store and the job never wait', async () => {
+    const locks = await service();
+    const tick = CronJob.from({ cronTime: '0 * * * * *', onTick: () => undefined });
+    const call = () => locks.runJob('settle', { tick, ...CATCH_UP }, () => record(locks));
+    await call();
+    await advanceTo(minute(20.5));
+    const [runsBeforeOtherWork] = await Promise.all([elapse(0).then(() => runs.length), call()]);
+    expect([runsBeforeOtherWork, runs.length]).toEqual([1, 20]);
+  });
+
+  it('sends one request for a plain tick that is a Date, which nothing can catch up on', async () => {
+    const inspect = jest.fn<LockStore['inspect']>();
+    const locks = (await fleet.start('a', [], { store: fleet.storeWith({ inspect }) })).get(LockService);
+    await locks.runJob('report', { tick: new Date(START) }, () => elapse(1_000));
+    expect(inspect).not.toHaveBeenCalled();
+  });
+
   it('refuses catchUp for a Date, which has no schedule', async () => {
     await expect((await service()).runJob('settle', { tick: new Date(), ...CATCH_UP }, fail)).rejects.toThrow(
       'catchUp needs the schedule',

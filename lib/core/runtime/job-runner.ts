@@ -75,7 +75,7 @@ export class JobRunner implements DurableContext {
     return engine.runTask(describe(job), async (isInterrupted) => {
       const skip: Skip | undefined = isStopping()
         ? { reason: 'shutdown' }
-        : await this.#claim(backend, job, tick, { isStopping, isInterrupted });
+        : await this.#claim(backend, job, { tick, timetable }, { isStopping, isInterrupted });
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
@@ -144,7 +144,7 @@ export class JobRunner implements DurableContext {
   async #claim(
     backend: Backend,
     job: JobSettings,
-    tick: Tick,
+    { tick, timetable }: Due & { readonly tick: Tick },
     { isStopping, isInterrupted }: Record<'isStopping' | 'isInterrupted', () => boolean>,
   ): Promise<Skip | undefined> {
     if (!isClaimed(job) || !this.runtime.defaults.enabled) return undefined;
@@ -164,8 +164,8 @@ export class JobRunner implements DurableContext {
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
     if (isOverdue()) return { reason: 'late' };
-    // Few jobs have ever been durable, so the run neither waits for this nor fails with it.
-    if (keepsCursors(backend.store)) recordPlainRun(this, backend, job, tick).catch(() => undefined);
+    // Few jobs have ever had `catchUp`, so the run neither waits for this nor fails with it.
+    if (timetable && keepsCursors(backend.store)) recordPlainRun(this, backend, job, tick).catch(() => undefined);
     return undefined;
   }
 }
