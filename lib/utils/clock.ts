@@ -62,8 +62,8 @@ export function sleep(
   delay: number,
   { keepAlive = true, until }: { readonly keepAlive?: boolean; readonly until?: AbortSignal } = {},
 ): Promise<void> {
+  if (until?.aborted) return Promise.resolve();
   return new Promise((resolve) => {
-    if (until?.aborted) return resolve();
     const wake = (): void => {
       timer.cancel();
       stopListening?.();

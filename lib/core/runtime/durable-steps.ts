@@ -7,8 +7,8 @@ import { lockOptions, reportRun, subjectOf } from './job-run.js';
 import type { CursorVersion } from './stored-cursor.js';
 
 /**
- * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has read,
- * so a step that has lost a race has no effect.
+ * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has
+ * read, so a step that has lost a race has no effect.
  */
 export class DurableSteps<T> {
   /** How the last run of the request's own tick has ended, if that was here. */
