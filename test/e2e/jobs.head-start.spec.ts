@@ -53,11 +53,14 @@ describe.each([
     expect(runs.map(({ instance, late }) => `${instance} +${late}`)).toEqual(['a +400', 'a +50', 'b +400', 'b +50']);
   });
 
-  it('are not taken by a script that ends while it waits', async () => {
-    const script = await fleet.start('script', [Report], { kind: 'worker' });
+  it.each([
+    [['worker'], 'worker'],
+    [['worker', 'server'], 'server'],
+  ] as const)('are not lost if a worker is stopped while it waits, in the fleet %j', async (kinds, runner) => {
+    const [worker] = await Promise.all(kinds.map((kind) => fleet.start(kind, [Report], { kind })));
     await advanceTo(minute(1) + 100);
-    await script.close();
-    expect({ runs, closedAt: Date.now() < minute(1) + 400 }).toEqual({ runs: [], closedAt: true });
+    await worker!.close();
+    expect(runners()).toEqual([runner]);
   });
 
   it('are not taken from a worker by an instance that has failed to start', async () => {
@@ -69,16 +72,36 @@ describe.each([
   });
 });
 
-describe('the ticks of an interval', () => {
-  const Report = jobOf(record, Interval(MINUTE), OnOneInstance('report'));
+describe.each([{}, { retries: 1 }])('the ticks of an interval with %j', (options) => {
+  const Report = jobOf(record, Interval(MINUTE), OnOneInstance({ key: 'report', ...options }));
 
-  it.each(['server', 'worker'] as const)('stay on a %s whose timer is later than that of a script', async (kind) => {
+  it('stay on a server whose timer is later than that of a script', async () => {
     await advanceTo(minute(0.8));
-    await fleet.start(kind, [Report], { kind });
+    await fleet.start('server', [Report]);
     await advanceTo(minute(1.1));
-    await fleet.start('script', [Report], { kind: 'worker' });
+    const script = await fleet.start('script', [Report], { kind: 'worker' });
+    await advanceTo(minute(4.2));
+    await script.close();
+    expect(Date.now()).toBeLessThan(minute(4.2) + 100);
     await advanceTo(minute(5));
-    expect(runners()).toEqual([kind, kind, kind, kind]);
+    expect(runners()).toEqual(Array(4).fill('server'));
+  });
+
+  it('return to such a server from a script that was alone', async () => {
+    await fleet.start('script', [Report], { kind: 'worker' });
+    await advanceTo(minute(1.8));
+    await fleet.start('server', [Report]);
+    await advanceTo(minute(5));
+    expect(runners()).toEqual(['script', 'script', 'server', 'server']);
+  });
+
+  it('are on time on a worker that has replaced another', async () => {
+    const first = await fleet.start('a', [Report], { kind: 'worker' });
+    await advanceTo(minute(1.1));
+    await first.close();
+    await fleet.start('b', [Report], { kind: 'worker' });
+    await advanceTo(minute(2.1) + 500);
+    expect(runners()).toEqual(['a', 'b']);
   });
 
   it('go to a worker when the server has stopped, without a gap', async () => {

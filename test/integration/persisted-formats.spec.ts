@@ -178,7 +178,7 @@ describe('in every store', () => {
     expect(locks.holder('<tick>:report:cursor')).toBe(
       '{"v":1,"tick":946695600000,"attempt":1,"state":"succeeded","next":946782000000,"catchUp":259200000,"lastSuccess":946695600000} web-1',
     );
-    expect((await locks.options.store.inspect('<tick>:report:946695600000'))?.owner).toMatch(/^d0ab1ed0ab1ed0ab/);
+    expect((await locks.options.store.inspect('<tick>:report:946695600000'))?.owner).toMatch(/^c1a1c1a1c1a1c1a1/);
   });
 
   @Controller('orders')

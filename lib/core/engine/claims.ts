@@ -3,26 +3,15 @@ import { sleep } from '../../utils/clock.js';
 import { EXCLUSIVE, type AcquireRequest, type StoreHold, type Timer } from '../contract/index.js';
 import { isRetryable, LockShutdownError, LockUnavailableError } from '../errors/index.js';
 import type { Backend } from './backend/backend.js';
-import { ownerToken } from './backend/owner-token.js';
-import { checkAcquired, checkedInspect } from './backend/reply-validation.js';
+import { identityOf, marksOf, withMarks, type ClaimMarks } from './backend/claim-owner.js';
+import { checkAcquired, checkedInspect, checkedTransfer } from './backend/reply-validation.js';
 import type { EngineContext } from './engine-context.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
-/** The start of the owner token of a claim that was extended. The other half is that of its winner. */
-const EXTENDED_OWNER = 'e87e0dede87e0ded';
-
-/** Returns the owner token under which any process extends a claim, and by which its winner still recognizes it. */
-export function extendedOwner(owner: string): string {
-  return EXTENDED_OWNER + owner.slice(EXTENDED_OWNER.length);
-}
-
-interface ClaimRequest {
+export interface ClaimRequest {
   readonly key: string;
-  /** Default: a random token. */
-  readonly owner?: string;
-  /** Whether other processes may act on the claim, so that it must stay when this one gives up. */
-  readonly isShared?: boolean;
+  readonly marks: Partial<ClaimMarks>;
   readonly template: string | undefined;
   /** How long the store keeps the claim, in ms. */
   readonly ttl: number;
@@ -32,9 +21,8 @@ interface ClaimRequest {
   readonly isInterrupted: () => boolean;
 }
 
-type ClaimResult =
-  | { readonly won: true }
-  | { readonly won: false; readonly holder: string | undefined; readonly owner: string | undefined };
+export type ClaimResult =
+  { readonly won: true } | { readonly won: false; readonly holder: string | undefined; readonly marks: ClaimMarks };
 
 /**
  * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at
@@ -55,10 +43,13 @@ export class Claims {
    */
   async claim(
     backend: Backend,
-    { key, owner = ownerToken(), isShared = false, template, ttl, isOverdue, isInterrupted }: ClaimRequest,
+    { key, marks, template, ttl, isOverdue, isInterrupted }: ClaimRequest,
   ): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
+    const owner = withMarks(marks);
+    // Another process may already have acted on a durable claim, so that stays when this one gives up.
+    const isShared = marks.isDurable === true;
     const { signal } = new AbortController();
     const request = { key, owner, label, ttl, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
 
@@ -87,6 +78,21 @@ export class Claims {
     throw new LockShutdownError(key);
   }
 
+  /**
+   * Changes the marks of a claim, if it exists and the store can transfer it. Its winner no longer releases it then.
+   *
+   * @param ttl the least time for which it lasts from now on, in ms
+   */
+  async mark({ store }: Backend, key: string, change: Partial<ClaimMarks>, ttl: number): Promise<void> {
+    for (let refused: string | undefined; ;) {
+      const { owner: from, label = '', remaining = 0 } = (await checkedInspect(store, key)) ?? {};
+      if (from === undefined || from === refused || withMarks(change, from) === from) return;
+      const owner = withMarks(change, from);
+      if (await checkedTransfer(store, { key, from, owner, label, ttl: Math.ceil(Math.max(ttl, remaining)) })) return;
+      refused = from;
+    }
+  }
+
   /** Leaves the claims to expire in their stores. */
   close(): void {
     this.#closed = true;
@@ -106,11 +112,11 @@ export class Claims {
     // A refusal does not prove that there is a winner: the competitor may have withdrawn, for example after missing a
     // quorum.
     const winner = await checkedInspect(store, request.key);
-    if (winner?.owner === extendedOwner(request.owner)) return { won: true };
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
     }
-    return { won: false, holder: winner.label, owner: winner.owner };
+    if (identityOf(winner.owner) === identityOf(request.owner)) return { won: true };
+    return { won: false, holder: winner.label, marks: marksOf(winner.owner) };
   }
 
   /**

@@ -143,9 +143,9 @@ export class DurableCall<T> {
     const delay = Math.min((cursor.retryAt ?? 0) - progress.context.wallClock(), progress.job.durable.retryDelay);
     if (delay > 0) await this.#sleep(delay);
     const hasJustFired = due === tick?.time && !isUnfinished(cursor);
+    const { headStart } = progress.context;
     return (
-      (await progress.context.headStart.give(progress.backend, progress.job, hasJustFired ? tick : undefined)) ||
-      delay > 0
+      (await headStart.give(progress.backend, progress.job, hasJustFired ? tick : undefined)) !== 'none' || delay > 0
     );
   }
 

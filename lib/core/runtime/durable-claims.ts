@@ -1,17 +1,14 @@
 // While a deploy adds or removes `catchUp` or `retries`, plain and durable instances have the same job. Both claim each
 // tick. A plain instance runs the ticks that it wins, and any durable instance those that a durable one has won.
 import type { Backend } from '../engine/backend/backend.js';
-import { ownerToken } from '../engine/backend/owner-token.js';
-import { checkedInspect, checkedTransfer } from '../engine/backend/reply-validation.js';
-import { extendedOwner } from '../engine/claims.js';
+import { marksOf } from '../engine/backend/claim-owner.js';
+import { checkedInspect } from '../engine/backend/reply-validation.js';
 import { cursorKey, isUnfinished } from '../jobs/cursor.js';
 import type { ClaimedJob, DurableJob } from '../jobs/job.js';
 import { claimKey, claimTtl, deadlineOf, type Tick } from '../jobs/tick.js';
+import type { DurableContext } from './durable-progress.js';
 import type { JobContext } from './job-run.js';
 import { StoredCursor } from './stored-cursor.js';
-
-/** The start of the owner token of a durable instance's claim. The other half is random. */
-const DURABLE_OWNER = 'd0ab1ed0ab1ed0ab';
 
 export interface Claimant {
   readonly isDurable: boolean;
@@ -20,32 +17,29 @@ export interface Claimant {
 
 /** Claims a tick for all durable instances, and returns who has it. */
 export async function durableClaim(
-  context: JobContext,
+  context: DurableContext,
   backend: Backend,
   job: DurableJob,
   tick: Tick,
   givesUp: () => boolean,
 ): Promise<Claimant> {
   const { engine } = context.runtime;
-  const claim = await engine.claims.claim(backend, {
-    key: claimKey(job.key, tick),
-    owner: DURABLE_OWNER + ownerToken().slice(DURABLE_OWNER.length),
-    isShared: true,
-    template: job.template,
-    ttl: claimTtl(tick, job.onOneInstance, context.wallClock()),
-    isOverdue: givesUp,
-    isInterrupted: () => engine.shutdownAnnounced.aborted,
-  });
-  const claimant = claim.won ? { isDurable: true, holder: engine.label } : claimantOf(claim.owner, claim.holder);
+  const isInterrupted = (): boolean => engine.shutdownAnnounced.aborted;
+  const claim = await context.headStart.claim(backend, job, tick, { isOverdue: givesUp, isInterrupted });
+  const claimant = claim.won
+    ? { isDurable: true, holder: engine.label }
+    : { isDurable: claim.marks.isDurable, holder: claim.holder };
   const { catchUp } = job.durable;
   if (!claimant.isDurable && catchUp !== undefined)
-    await new StoredCursor(context, backend, job.key, givesUp).persist(() => keepClaim(backend, job, tick, catchUp));
+    await new StoredCursor(context, backend, job.key, givesUp).persist(() =>
+      keepClaim(context, backend, job, tick, catchUp),
+    );
   return claimant;
 }
 
 export async function inspectClaim({ store }: Backend, jobKey: string, tick: Tick): Promise<Claimant | undefined> {
   const claim = await checkedInspect(store, claimKey(jobKey, tick));
-  return claim && claimantOf(claim.owner, claim.label);
+  return claim && { isDurable: marksOf(claim.owner).isDurable, holder: claim.label };
 }
 
 /**
@@ -66,19 +60,17 @@ export async function recordPlainRun(
   const { next = found.cursor.tick, catchUp = 0 } = found.cursor;
   const isObsolete = next + catchUp + claimTtl(tick, job.onOneInstance, tick.time) < tick.time;
   if (isObsolete && !isUnfinished(found.cursor)) await backend.store.abandon(cursorKey(job.key), found.owner);
-  else if (catchUp > 0) await stored.persist(() => keepClaim(backend, job, tick, catchUp));
+  else if (catchUp > 0) await stored.persist(() => keepClaim(context, backend, job, tick, catchUp));
 }
 
 /** Makes the claim of a plain instance last for as long as its tick could be caught up on. */
-async function keepClaim({ store }: Backend, job: ClaimedJob, tick: Tick, catchUp: number): Promise<void> {
-  const key = claimKey(job.key, tick);
-  const { owner: from, label = '' } = (await checkedInspect(store, key)) ?? {};
-  const ttl = Math.ceil(catchUp + claimTtl(tick, job.onOneInstance, tick.time));
-  // The new owner token also keeps the winner from releasing the claim when its own ttl has elapsed.
-  if (from !== undefined && from !== extendedOwner(from))
-    await checkedTransfer(store, { key, from, owner: extendedOwner(from), label, ttl });
-}
-
-function claimantOf(owner: string | undefined, holder: string | undefined): Claimant {
-  return { isDurable: owner?.startsWith(DURABLE_OWNER) ?? false, holder };
+function keepClaim(
+  { runtime }: JobContext,
+  backend: Backend,
+  job: ClaimedJob,
+  tick: Tick,
+  catchUp: number,
+): Promise<void> {
+  const ttl = catchUp + claimTtl(tick, job.onOneInstance, tick.time);
+  return runtime.engine.claims.mark(backend, claimKey(job.key, tick), { isExtended: true }, ttl);
 }

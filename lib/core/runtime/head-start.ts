@@ -1,10 +1,12 @@
 import { sleep } from '../../utils/clock.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
 import type { Backend } from '../engine/backend/backend.js';
+import { marksOf } from '../engine/backend/claim-owner.js';
 import { checkedInspect } from '../engine/backend/reply-validation.js';
+import type { ClaimRequest, ClaimResult } from '../engine/claims.js';
 import type { LockEngine } from '../engine/lock-engine.js';
-import type { JobSettings } from '../jobs/job.js';
-import { claimKey, intervalTick, type Tick } from '../jobs/tick.js';
+import type { ClaimedJob } from '../jobs/job.js';
+import { claimKey, claimTtl, intervalTick, type Tick } from '../jobs/tick.js';
 import { MAX_REMEMBERED_JOBS } from './job-run.js';
 
 /** `started`: a worker or a script, which cannot be told apart. `starting` includes a start-up that has failed. */
@@ -28,30 +30,61 @@ export class HeadStart {
   ) {}
 
   /**
-   * Waits until the others have had their chance, or a shutdown begins.
+   * Waits until the others have had their chance.
    *
    * @param tick the tick that has just fired, if that is what is due
-   * @returns whether it has waited
+   * @returns `left` if a shutdown has ended the wait for a server, which is then to run the tick
    */
-  async give(backend: Backend, { key, onOneInstance }: JobSettings, tick?: Tick): Promise<boolean> {
+  async give(backend: Backend, job: ClaimedJob, tick?: Tick): Promise<'none' | 'given' | 'left'> {
+    const { clock, shutdownAnnounced } = this.engine;
     const state = this.state();
-    const { reach } = backend.store.guarantees;
-    if (state === 'listening' || reach === 'thread' || reach === 'process') return false;
-    const rank = state === 'started' && this.#ranLastTick.get(key) ? 'ranLastTick' : state;
+    if (!this.#isStandby(backend)) return 'none';
+    const rank = state === 'started' && this.#ranLastTick.get(job.key) ? 'ranLastTick' : state;
+    const headStart = Math.min(HEAD_START_MS[rank], job.onOneInstance.maxDelay / 2);
     const now = this.wallClock();
-    let start = tick === undefined || tick.window > 0 ? now : Math.min(tick.time, now);
-    // The timer of an interval fires anywhere in its period, so the instance that has the job may be later than this.
-    if (tick !== undefined && tick.window > 0 && rank !== 'ranLastTick') {
-      const previous = claimKey(key, intervalTick(tick.time - tick.window / 2, tick.window));
-      // A store that fails is reported by the claim.
-      if (await checkedInspect(backend.store, previous).catch(() => false)) start = tick.time + tick.window;
+    if (tick !== undefined && tick.window > 0 && (await this.#hasServer(backend, job, tick))) {
+      // The server's timer can fire anywhere in the period.
+      await sleep(clock, tick.time + tick.window + headStart - this.wallClock(), { until: shutdownAnnounced });
+      return shutdownAnnounced.aborted ? 'left' : 'given';
     }
-    const delay = start + Math.min(HEAD_START_MS[rank], (onOneInstance?.maxDelay ?? 0) / 2) - this.wallClock();
-    if (delay > 0) await sleep(this.engine.clock, delay, { until: this.engine.shutdownAnnounced });
-    return delay > 0;
+    const start = tick === undefined || tick.window > 0 ? now : Math.min(tick.time, now);
+    const delay = start + headStart - this.wallClock();
+    if (delay <= 0) return 'none';
+    await sleep(clock, delay);
+    return 'given';
   }
 
-  record({ key }: JobSettings, hasRun: boolean): void {
+  /** Claims a tick, and shows by the claim of an interval whether a server has the job. */
+  async claim(
+    backend: Backend,
+    job: ClaimedJob,
+    tick: Tick,
+    limits: Pick<ClaimRequest, 'isOverdue' | 'isInterrupted'>,
+  ): Promise<ClaimResult> {
+    const { claims } = this.engine;
+    const key = claimKey(job.key, tick);
+    const ttl = claimTtl(tick, job.onOneInstance, this.wallClock());
+    const marks = { isDurable: job.durable !== undefined, isStandby: tick.window > 0 && this.#isStandby(backend) };
+    const claim = await claims.claim(backend, { ...limits, key, template: job.template, ttl, marks });
+    // If this fails, the next period makes up for it.
+    if (!claim.won && claim.marks.isStandby && !marks.isStandby)
+      await claims.mark(backend, key, { isStandby: false }, ttl).catch(() => undefined);
+    return claim;
+  }
+
+  record({ key }: ClaimedJob, hasRun: boolean): void {
     this.#ranLastTick.set(key, hasRun && this.state() === 'started');
+  }
+
+  #isStandby({ store }: Backend): boolean {
+    return this.state() !== 'listening' && !['thread', 'process'].includes(store.guarantees.reach);
+  }
+
+  /** Whether a server has asked for the previous period of an interval. */
+  async #hasServer({ store }: Backend, { key }: ClaimedJob, { time, window }: Tick): Promise<boolean> {
+    const previous = claimKey(key, intervalTick(time - window / 2, window));
+    // A store that fails is reported by the claim.
+    const claim = await checkedInspect(store, previous).catch(() => undefined);
+    return claim !== undefined && !marksOf(claim.owner).isStandby;
   }
 }

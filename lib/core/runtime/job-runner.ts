@@ -4,7 +4,7 @@ import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-even
 import type { Cursor } from '../jobs/cursor.js';
 import { isClaimed, isDurable, type JobSettings } from '../jobs/job.js';
 import { keepsCursors, requireJobSupport } from '../jobs/store-support.js';
-import { claimKey, claimTtl, deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
+import { deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
 import type { ContendedInfo } from '../options/index.js';
 import { DurableCall } from './durable-call.js';
 import { recordPlainRun } from './durable-claims.js';
@@ -68,14 +68,13 @@ export class JobRunner implements DurableContext {
     if (tick === undefined) return undefined;
     // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
     // instances from running the tick.
-    const { isNested } = engine;
-    const isStopping = (): boolean => engine.shutdownAnnounced.aborted && !isNested;
+    const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
     return engine.runTask(describe(job), async (isInterrupted) => {
-      const skip: Skip | undefined = isStopping()
+      const skip: Skip | undefined = isStopping
         ? { reason: 'shutdown' }
-        : await this.#claim(backend, job, { tick, timetable }, { isStopping, isInterrupted });
+        : await this.#claim(backend, job, { tick, timetable }, isInterrupted);
       if (skip === undefined)
         return call({ time: tick.time, deadline: job.onOneInstance && deadlineOf(tick, job.onOneInstance) });
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
@@ -145,21 +144,15 @@ export class JobRunner implements DurableContext {
     backend: Backend,
     job: JobSettings,
     { tick, timetable }: Due & { readonly tick: Tick },
-    { isStopping, isInterrupted }: Record<'isStopping' | 'isInterrupted', () => boolean>,
+    isInterrupted: () => boolean,
   ): Promise<Skip | undefined> {
     if (!isClaimed(job) || !this.runtime.defaults.enabled) return undefined;
     const isOverdue = (): boolean => this.wallClock() >= deadlineOf(tick, job.onOneInstance);
-    await this.headStart.give(backend, job, tick);
-    if (isStopping()) return { reason: 'shutdown' };
+    const headStart = await this.headStart.give(backend, job, tick);
+    if (headStart === 'left' || isInterrupted() || this.runtime.engine.isClosed) return { reason: 'shutdown' };
     if (isOverdue()) return { reason: 'late' };
 
-    const claim = await this.runtime.engine.claims.claim(backend, {
-      key: claimKey(job.key, tick),
-      template: job.template,
-      ttl: claimTtl(tick, job.onOneInstance, this.wallClock()),
-      isOverdue,
-      isInterrupted,
-    });
+    const claim = await this.headStart.claim(backend, job, tick, { isOverdue, isInterrupted });
     this.headStart.record(job, claim.won);
     if (!claim.won) return { reason: 'claimed', holder: claim.holder };
     // After the deadline, the key may have been free because an earlier claim had expired.
