@@ -3,6 +3,7 @@ import { Inject, Injectable, UseInterceptors, type Provider } from '@nestjs/comm
 import { LazyModuleLoader } from '@nestjs/core';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { hostname } from 'node:os';
 import {
   DistributedLock,
   LockInterceptor,
@@ -122,6 +123,7 @@ describe('a scheduled method with a lock', () => {
     ['@Timeout', [Timeout(1_000), lock()]],
     ['the lock above the schedule', [lock(), cron()]],
     ['no wait', [cron(), lock({ wait: 0 })]],
+    ['an instance that is only a part of a word of the key', [cron(), lock()], { instance: 'repo' }],
     ['one permit', [cron(), lock({ permits: 1 })]],
     ['two plain locks', [cron(), lock(), DistributedLock('ledger')]],
     ['the interceptor', [cron(), UseInterceptors(LockInterceptor), lock()]],
@@ -196,6 +198,8 @@ describe('a scheduled method with a lock', () => {
   it.each<[string, MethodDecorator[], LockModuleOptions?]>([
     ['a property in the key', [cron(), DistributedLock('report:<this.region>')]],
     ['a property in one of the keys', [cron(), DistributedLock(['ledger', 'report:<this.region>'])]],
+    ['the host in the key', [cron(), DistributedLock(`cache:${hostname()}`)]],
+    ['the instance in the key', [cron(), DistributedLock('cache-web-1')], { instance: 'web-1' }],
     ['a key function', [cron(), DistributedLock(() => 'report')]],
     ['the template of a computed key', [cron(), DistributedLock(`cache:${process.pid}`, { template: 'cache:<pid>' })]],
     ["'skip'", [cron(), lock({ onContended: 'skip' })]],
