@@ -12,6 +12,7 @@ import {
   type LockModuleOptions,
   type OnOneInstanceOptions,
 } from '../../lib/index.js';
+import { progressOf } from '../../lib/core/runtime/job-inspection.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
 import type { InspectorState, LocksPage, ShownJob } from '../../lib/inspector/inspector-state.js';
 import { InspectorService } from '../../lib/inspector/inspector.service.js';
@@ -275,6 +276,14 @@ describe('a job of runJob()', () => {
       nextTick: null,
     });
   });
+});
+
+it('keeps the progress of a job for the command line while a plain instance wins ticks beside a durable one', async () => {
+  await start('old', settle({}));
+  const { runtime } = (await start('new', settle(CATCH_UP))).get(LockService);
+  await advanceTo(minute(1.5));
+  const job = { key: 'settle', backend: runtime.backend(undefined, 'jobs'), claimed: [minute(1)] };
+  expect(await progressOf(runtime, job)).toMatchObject({ state: 'new', backlog: { ticks: 0 } });
 });
 
 it('names the lock of a declared durable run while keys are hidden, and lists neither cursors nor claims', async () => {

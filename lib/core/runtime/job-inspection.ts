@@ -64,7 +64,8 @@ export async function progressOf(runtime: LockRuntime, job: KnownJob): Promise<J
 /** A cursor outlives the deploy that removes `catchUp` and `retries`. */
 async function isPlainAgain(runtime: LockRuntime, job: KnownJob, cursor: Cursor): Promise<boolean> {
   const latest = job.claimed.at(-1) ?? -Infinity;
-  return latest > cursor.tick && !(await claimantOf(runtime, job, latest))?.isDurable;
+  // A durable instance moves `next` past the tick of a plain one.
+  return latest >= (cursor.next ?? cursor.tick + 1) && !(await claimantOf(runtime, job, latest))?.isDurable;
 }
 
 async function backlogOf(runtime: LockRuntime, job: KnownJob, cursor: Cursor, now: number): Promise<Backlog> {
