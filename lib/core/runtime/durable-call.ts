@@ -158,7 +158,8 @@ export class DurableCall<T> {
   #runnerBy({ tick, state, instance }: Cursor): string | undefined {
     const { progress } = this;
     const own = progress.request.tick?.time ?? Infinity;
-    if (state === 'new' || tick < own) return undefined;
+    if (tick < own) return undefined;
+    if (state === 'new') return this.#runner;
     if (tick === own) return instance;
     // Without `catchUp`, an instance drops a late tick in silence if that has not fired there.
     const mayBeDropped = progress.job.durable.catchUp === undefined && own < progress.oldest;
