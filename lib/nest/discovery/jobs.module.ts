@@ -1,4 +1,4 @@
-import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap } from '@nestjs/common';
+import { Inject, Injectable, Logger, Module, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { COMMON_LOCK_ADVICE, Job } from '../../core/jobs/job.js';
@@ -40,13 +40,16 @@ export interface ListedJob {
 
 /** Connects the jobs of an application to its scheduler, and validates them at start-up. */
 @Injectable()
-export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
+export class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModuleDestroy {
   private jobs: readonly JobInstance[] = [];
   private elections: readonly string[] = [];
   private keys: ReadonlySet<string> = new Set();
   private readonly scheduled: ScheduledJob[] = [];
   private scheduler: ReturnType<typeof interceptScheduler> | undefined;
   private bootstrappedAt = 0;
+  private onReady!: () => void;
+  /** Resolves after the start-up, or at the shutdown that follows a failed one. */
+  private readonly ready = new Promise<void>((resolve) => (this.onReady = resolve));
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -68,7 +71,7 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
     this.elections = classes.flatMap(({ election }) => election?.key ?? []).map(canonicalKey);
     const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
     if (instances.size > 0)
-      this.scheduler = interceptScheduler(this.discovery, instances, (job) => this.scheduled.push(job));
+      this.scheduler = interceptScheduler(this.discovery, instances, this.ready, (job) => this.scheduled.push(job));
   }
 
   /** @throws LockOptionsError, LockKeyError if a job cannot claim its ticks, or shares its key by accident */
@@ -97,13 +100,19 @@ export class JobRegistry implements StartupParticipant, OnApplicationBootstrap {
   }
 
   /** Lets the durable jobs that the scheduler has started catch up, without delaying the start-up. */
-  afterBootstrap(): Promise<void> {
+  async afterBootstrap(): Promise<void> {
+    this.onReady();
+    // After the ticks that have fired in the meantime.
+    await this.ready;
     for (const scheduled of this.scheduled) {
       if (scheduled.job.durable === undefined || scheduled.schedule.nextTick(this.bootstrappedAt) === undefined)
         continue;
       catchUp(scheduled).catch((error: unknown) => logger.error(error));
     }
-    return Promise.resolve();
+  }
+
+  onModuleDestroy(): void {
+    this.onReady();
   }
 
   /** Whether a decorated method has the key, or locks it for its durable runs. */

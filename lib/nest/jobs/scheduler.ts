@@ -74,10 +74,12 @@ export function takeScheduledRun(job: Job): ScheduledRun | undefined {
  * else has that function, so no other call can claim a tick.
  *
  * @param instances the providers and controllers that have jobs. The scheduler receives all others untouched
+ * @param ready resolves when durable jobs may run. Their ticks can wait for the providers that they need
  */
 export function interceptScheduler(
   discovery: DiscoveryService,
   instances: ReadonlySet<unknown>,
+  ready: Promise<void>,
   onScheduled: (job: ScheduledJob) => void,
 ): SchedulerState {
   const counts = new Map<string, number>();
@@ -89,7 +91,7 @@ export function interceptScheduler(
     return `${name} (${count})`;
   };
   return replaceScheduledMethods(discovery, (instance, name, registry) => {
-    const scheduled = instances.has(instance) ? scheduledJobOf(instance, name, registry, numbered) : undefined;
+    const scheduled = instances.has(instance) ? scheduledJobOf(instance, name, registry, numbered, ready) : undefined;
     if (scheduled !== undefined) onScheduled(scheduled);
     return scheduled?.onTimer;
   });
@@ -101,6 +103,7 @@ function scheduledJobOf(
   name: string,
   registry: SchedulerRegistry,
   numbered: (name: string) => string,
+  ready: Promise<void>,
 ): ScheduledJob | undefined {
   const jobs = Job.allOf(instance, name);
   const job = tickOwner(jobs);
@@ -109,7 +112,11 @@ function scheduledJobOf(
 
   const onTimer = (...args: never[]): unknown => {
     const call = (): unknown => method.apply(instance, args);
-    return scheduled.schedule.fire((tick) => (tick === undefined ? call() : runTick(scheduled, tick, call)));
+    return scheduled.schedule.fire((tick) => {
+      if (tick === undefined) return call();
+      const run = () => runTick(scheduled, tick, call);
+      return job.durable === undefined ? run() : ready.then(run);
+    });
   };
   const declared = copySchedule(method, onTimer, numbered(`${instance.constructor.name}.${name}`));
   if (declared === undefined) return undefined;
