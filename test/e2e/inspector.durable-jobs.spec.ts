@@ -279,7 +279,7 @@ describe('a job of runJob()', () => {
 });
 
 it('keeps the progress of a job for the command line while a plain instance wins ticks beside a durable one', async () => {
-  await start('old', settle({}));
+  await fleet.start('old', settle({}));
   const { runtime } = (await start('new', settle(CATCH_UP))).get(LockService);
   await advanceTo(minute(1.5));
   const job = { key: 'settle', backend: runtime.backend(undefined, 'jobs'), claimed: [minute(1)] };

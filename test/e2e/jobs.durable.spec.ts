@@ -169,7 +169,58 @@ describe('catchUp', () => {
     fleet.locks.reset();
     await advanceTo(minute(6.5));
     expect(ticks()).toBe('1 5 6');
+    expect(fleet.log.filter((line) => line.includes('Skipped'))).toEqual([]);
   });
+
+  it.each([
+    ['stopped at once', 0],
+    ['killed a minute later', MINUTE],
+  ])('runs a tick that is missed after the loss of the data, if its instance is %s', async (_, killedAfter) => {
+    const hourly = () => settle(CATCH_UP, Cron('0 0 * * * *', { name: 'settle' }));
+    const link = connection();
+    const app = await fleet.start('old', hourly(), { store: link.store });
+    await advanceTo(minute(10.5));
+    fleet.locks.reset();
+    await elapse(killedAfter);
+    link.isUp = killedAfter === 0;
+    await app.close();
+    await advanceTo(minute(61));
+    await fleet.start('new', hourly());
+    await elapse(1_000);
+    expect(ticks()).toBe('60');
+  });
+
+  it.each([
+    ['is slow', () => advanceTo(minute(4.5)), '1 2 3 4'],
+    ['fails', () => advanceTo(minute(4.5)).then(fail), ''],
+  ])('runs nothing during a start-up that %s', async (_, onApplicationBootstrap, expected) => {
+    await downtime(CATCH_UP, 0.5, 2.5);
+    const providers = [...settle(CATCH_UP), { provide: 'database', useValue: { onApplicationBootstrap } }];
+    await fleet.start('a', providers).catch(() => undefined);
+    await elapse(5_000);
+    expect([ticks(), runs.filter(({ at }) => at < minute(4.5))]).toEqual([expected, []]);
+  });
+
+  it.each([
+    ['server', 'a script of 20 s', 20_000, 'server'],
+    ['server', 'a process without HTTP that stays', 70_000, 'other'],
+    ['worker', 'another worker', 1_000, 'other'],
+  ] as const)(
+    'gives the backlog of a %s, at which %s is first, to the right one',
+    async (kind, _, lifetime, runner) => {
+      const hourly = () => settle(CATCH_UP, Cron('0 0 * * * *'));
+      const first = await fleet.start('first', hourly(), { kind });
+      await elapse(5_000);
+      await first.close();
+      await advanceTo(minute(61));
+      const other = await fleet.start('other', hourly(), { kind: 'worker' });
+      await elapse(lifetime);
+      await other.close();
+      await fleet.start('server', hourly());
+      await elapse(1_000);
+      expect(runs).toMatchObject([{ tick: '60', instance: runner }]);
+    },
+  );
 
   it.each([
     ['an earlier tick', 1.5],

@@ -176,7 +176,7 @@ describe('in every store', () => {
       expect(locks.holder('report:durable-run')).toBe('web-1');
     });
     expect(locks.holder('<tick>:report:cursor')).toBe(
-      '{"v":1,"tick":946695600000,"attempt":1,"state":"succeeded","next":946782000000,"catchUp":259200000,"lastSuccess":946695600000} web-1',
+      '{"v":1,"tick":946695600000,"attempt":1,"state":"succeeded","next":946782000000,"catchUp":259200000,"onServer":true,"lastSuccess":946695600000} web-1',
     );
     expect((await locks.options.store.inspect('<tick>:report:946695600000'))?.owner).toMatch(/^c1a1c1a1c1a1c1a1/);
   });

@@ -25,6 +25,8 @@ export interface Cursor {
   readonly next?: number | undefined;
   /** See `Tick.window`. */
   readonly window?: number | undefined;
+  /** Set if an instance that listens for requests has the job. A run on any other clears it. */
+  readonly onServer?: true | undefined;
   readonly lastSuccess?: number | undefined;
   /** The option in ms, once an instance has had it. */
   readonly catchUp?: number | undefined;

@@ -144,9 +144,9 @@ export class DurableCall<T> {
     if (delay > 0) await this.#sleep(delay);
     const hasJustFired = due === tick?.time && !isUnfinished(cursor);
     const { headStart } = progress.context;
-    return (
-      (await headStart.give(progress.backend, progress.job, hasJustFired ? tick : undefined)) !== 'none' || delay > 0
-    );
+    const { backend, job } = progress;
+    const hasLeft = !hasJustFired && cursor.onServer === true && (await headStart.leaveToServers(backend, job));
+    return (await headStart.give(backend, job, hasJustFired ? tick : undefined)) !== 'none' || hasLeft || delay > 0;
   }
 
   #isLocked(): Promise<boolean> {

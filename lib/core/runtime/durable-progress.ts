@@ -77,8 +77,16 @@ export class DurableProgress<T> {
     throw optionError(
       name,
       `the job "${key}" has already run its tick of ${new Date(tick).toISOString()}, and runs no earlier one. ` +
-        'Correct the clocks of all instances. If that time is still too far ahead, give the job a new key',
+        'Correct the clocks of all instances. If that time is still too far ahead, give the job a new key. In a test, fire ticks in order, or reset the store',
     );
+  }
+
+  /** Makes one attempt to create or restore the cursor, and to record that a server has the job. */
+  async refresh(): Promise<void> {
+    const stored = this.storedUntil(() => true);
+    const found = await this.read(stored);
+    if (this.context.headStart.state() === 'listening' && !found.cursor.onServer && !isUnfinished(found.cursor))
+      await stored.replace(found, { ...found.cursor, onServer: true });
   }
 
   /** Returns what a cursor says of the ticks after `time`. */

@@ -67,7 +67,8 @@ export class DurableSteps<T> {
       ? { attempt: cursor.attempt + 1 }
       : { attempt: 1, ...progress.after(tick, cursor) };
     const instance = runtime.engine.label;
-    const running: Cursor = { ...cursor, ...next, tick, state: 'running', retryAt: undefined, instance };
+    const onServer = headStart.state() === 'listening' || undefined;
+    const running: Cursor = { ...cursor, ...next, tick, state: 'running', retryAt: undefined, instance, onServer };
     const started = await stored.replace(found, running);
     if (started === undefined) return;
     if (!lock.held || progress.isStopping) {

@@ -14,6 +14,8 @@ export type InstanceState = 'listening' | 'started' | 'starting';
 
 /** How long an instance leaves a tick to the others, in ms. The gaps exceed the usual difference between two clocks. */
 const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 800 };
+/** A server is `started` until it listens, of which Nest 10 gives no notice. */
+const LISTEN_POLL_MS = 50;
 
 /**
  * Leaves ticks to the instances that are least likely to exit during a run. A worker keeps the jobs that nobody else
@@ -22,12 +24,15 @@ const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 8
 export class HeadStart {
   /** Set by the Nest module. */
   state: () => InstanceState = () => 'listening';
+  readonly #createdAt: number;
   readonly #ranLastTick = new ForgetfulMap<string, boolean>(MAX_REMEMBERED_JOBS);
 
   constructor(
     private readonly engine: LockEngine,
     private readonly wallClock: () => number,
-  ) {}
+  ) {
+    this.#createdAt = engine.clock.now();
+  }
 
   /**
    * Waits until the others have had their chance.
@@ -52,6 +57,20 @@ export class HeadStart {
     if (delay <= 0) return 'none';
     await sleep(clock, delay);
     return 'given';
+  }
+
+  /**
+   * Leaves the backlog of a job that servers have to them, for as long as this process may be a script that runs before
+   * they start. Returns whether it has waited.
+   */
+  async leaveToServers(backend: Backend, job: ClaimedJob): Promise<boolean> {
+    const { clock, shutdownAnnounced } = this.engine;
+    const end = this.#createdAt + job.onOneInstance.maxDelay;
+    const waits = (): boolean =>
+      this.state() === 'started' && this.#isStandby(backend) && clock.now() < end && !shutdownAnnounced.aborted;
+    const hasWaited = waits();
+    while (waits()) await sleep(clock, LISTEN_POLL_MS, { until: shutdownAnnounced });
+    return hasWaited;
   }
 
   /** Claims a tick, and shows by the claim of an interval whether a server has the job. */

@@ -1,3 +1,4 @@
+import { sleep } from '../../utils/clock.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
 import type { Backend } from '../engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
@@ -12,6 +13,8 @@ import { durableId, DurableProgress, type DurableContext, type DurableRequest } 
 import { HeadStart } from './head-start.js';
 import { currentTick, lockOptions, MAX_REMEMBERED_JOBS, reportRun, subjectOf, type ScheduledRun } from './job-run.js';
 import type { LockRuntime } from './lock-runtime.js';
+
+const WATCH_INTERVAL_MS = 60_000;
 
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
@@ -112,6 +115,22 @@ export class JobRunner implements DurableContext {
     // The other instances have skipped a claimed tick, so giving up would lose it.
     const shouldRetry = (): boolean => scheduled?.deadline !== undefined && this.wallClock() < scheduled.deadline;
     return runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
+  }
+
+  /**
+   * Reads the cursor of a durable job now and then, and once more at the shutdown. If the store has lost it, that
+   * creates it again before the next tick, which could otherwise be missed without a trace. Never rejects.
+   */
+  async watch(job: JobSettings, timetable: Timetable | undefined): Promise<void> {
+    const { engine, defaults } = this.runtime;
+    if (!isDurable(job) || !defaults.enabled) return;
+    const request = { job, tick: undefined, timetable, call: () => undefined };
+    while (!engine.shutdownAnnounced.aborted) {
+      await sleep(engine.clock, WATCH_INTERVAL_MS, { keepAlive: false, until: engine.shutdownAnnounced });
+      const refresh = () => new DurableProgress(this, this.check(job), request).refresh();
+      // The next tick reports a failure.
+      await engine.runTask(describe(job), refresh).catch(() => undefined);
+    }
   }
 
   /**

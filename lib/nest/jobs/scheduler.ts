@@ -128,9 +128,11 @@ function scheduledJobOf(
   return scheduled;
 }
 
-/** Runs what earlier ticks of a durable job have left, as the scheduler would. */
-export function catchUp(scheduled: ScheduledJob): Promise<unknown> {
-  return runTick(scheduled, undefined, () => scheduled.method.call(scheduled.instance));
+/** Runs what earlier ticks of a durable job have left, as the scheduler would, and keeps its cursor in the store. */
+export async function catchUp(scheduled: ScheduledJob): Promise<void> {
+  const { instance, job, method, schedule } = scheduled;
+  void runtimeRefOf(instance, job.name).current?.jobs.watch(job.settingsFor(instance), schedule.timetable);
+  await runTick(scheduled, undefined, () => method.call(instance));
 }
 
 /** Marks a call of a method with the given jobs as the run of a tick. */
