@@ -12,6 +12,7 @@ const DECLARATIONS = [
 const PRELUDE = 'test/support/example-prelude.ts';
 
 const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplication;";
+const GIVEN_IN_JOBS = 'declare class Bank { settle(order: { until: Date; idempotencyKey: string }): Promise<void> }';
 const GIVEN_IN_CHECKLIST = 'declare const url: string; declare const connection: string;';
 
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
@@ -28,6 +29,8 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/idempotency.md': 'declare const dataSource: DataSource;',
   'docs/zh/idempotency.md': 'declare const dataSource: DataSource;',
   'docs/guides/inspector.md': 'declare class OperatorGuard { canActivate(): boolean }',
+  'docs/guides/jobs.md': GIVEN_IN_JOBS,
+  'docs/zh/jobs.md': GIVEN_IN_JOBS,
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
     declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
