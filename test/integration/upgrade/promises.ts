@@ -218,10 +218,12 @@ export const PROMISES = {
     'onceInTransaction() does not run again after a result that was too large': async (first, second, id) => {
       const result = await commitOnce(first, id, { fingerprint: { amount: 5 }, maxSize: 1 });
       const repeat = await commitOnce(second, id, { fingerprint: { amount: 5 } });
-      // 0.1.0 has no limit, so its own result is replayed.
-      expect([result, 'Error: Unable to deserialize cloned data due to invalid or unsupported version.']).toContain(
-        repeat,
-      );
+      // 0.1.0 has no limit, so its own result is replayed, and it cannot read the marker of a later release.
+      const besideFirstRelease = [
+        result,
+        'Error: Unable to deserialize cloned data due to invalid or unsupported version.',
+      ];
+      expect(['IDEMPOTENCY_NOT_REPLAYABLE', ...besideFirstRelease]).toContain(repeat);
     },
   },
   transactionLocks: {
