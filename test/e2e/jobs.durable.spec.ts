@@ -223,6 +223,44 @@ describe('catchUp', () => {
   );
 
   it.each([
+    ['a script of 20 s', '1h', 20_000, 'server'],
+    ['a process without HTTP that stays', '1h', 70_000, 'other'],
+    ['such a process, and would soon expire', '20s', 20_000, 'other'],
+  ])('runs the tick of a server that fires only in %s', async (_, catchUp, lifetime, runner) => {
+    const hourly = () => settle({ catchUp }, Cron('0 0 * * * *'));
+    const first = await fleet.start('first', hourly());
+    await elapse(5_000);
+    await first.close();
+    await advanceTo(minute(60) - 1_000);
+    const other = await fleet.start('other', hourly(), { kind: 'worker' });
+    await elapse(lifetime);
+    await other.close();
+    await fleet.start('server', hourly());
+    await elapse(1_000);
+    expect(runs).toMatchObject([{ tick: '60', instance: runner }]);
+  });
+
+  it('ends the call of a new worker once a server has run the tick', async () => {
+    await fleet.start('server', settle(CATCH_UP));
+    await advanceTo(minute(1.9));
+    work = () => elapse(1_000);
+    const skipped = eventsOf(await fleet.start('worker', settle(CATCH_UP), { kind: 'worker' }), 'jobSkipped');
+    await advanceTo(minute(2.1));
+    expect(skipped).toMatchObject([{ scheduledAt: minute(2), reason: 'claimed', holder: 'server' }]);
+  });
+
+  it('keeps the new ticks of a worker from expiring behind the backlog of a server', async () => {
+    const frequent = () => settle({ catchUp: '30s' }, Cron('*/15 * * * * *'));
+    const server = await fleet.start('server', frequent());
+    await advanceTo(minute(0.3));
+    await server.close();
+    await advanceTo(minute(0.6));
+    await fleet.start('worker', frequent(), { kind: 'worker' });
+    await advanceTo(minute(1.8));
+    expect(ticks()).toBe('0.25 0.5 0.75 1 1.25 1.5 1.75');
+  });
+
+  it.each([
     ['an earlier tick', 1.5],
     ['the run of the last tick', 3.1],
   ])('repeats nothing if the store restarts from a snapshot with %s', async (_, snapshotAt) => {

@@ -81,6 +81,11 @@ export class DurableCall<T> {
         if (await this.#passOver(found)) return;
         continue;
       }
+      const timeLeft = this.#timeLeftToServers(cursor, due);
+      if (timeLeft > 0) {
+        await this.#sleep(Math.min(backoff(polls++, POLL_BACKOFF), timeLeft));
+        continue;
+      }
       const isBusy = cursor.state === 'running' && (await this.#isLocked());
       if (!isBusy && hadTurnFor !== found.owner) {
         [hadTurnFor, polls] = [found.owner, 0];
@@ -139,14 +144,22 @@ export class DurableCall<T> {
   /** Waits for the retry delay and for the instances that are to go first. Returns whether that has taken time. */
   async #awaitTurn(cursor: Cursor, due: number): Promise<boolean> {
     const { progress } = this;
-    const { tick } = progress.request;
     const delay = Math.min((cursor.retryAt ?? 0) - progress.context.wallClock(), progress.job.durable.retryDelay);
     if (delay > 0) await this.#sleep(delay);
-    const hasJustFired = due === tick?.time && !isUnfinished(cursor);
-    const { headStart } = progress.context;
-    const { backend, job } = progress;
-    const hasLeft = !hasJustFired && cursor.onServer === true && (await headStart.leaveToServers(backend, job));
-    return (await headStart.give(backend, job, hasJustFired ? tick : undefined)) !== 'none' || hasLeft || delay > 0;
+    const tick = this.#hasJustFired(cursor, due) ? progress.request.tick : undefined;
+    return (await progress.context.headStart.give(progress.backend, progress.job, tick)) !== 'none' || delay > 0;
+  }
+
+  #timeLeftToServers(cursor: Cursor, due: number): number {
+    const { progress } = this;
+    const canWait = progress.catchesUp(cursor) || !this.#hasJustFired(cursor, due);
+    return cursor.onServer && canWait
+      ? progress.context.headStart.timeLeftToServers(progress.backend, progress.job)
+      : 0;
+  }
+
+  #hasJustFired(cursor: Cursor, due: number): boolean {
+    return due === this.progress.request.tick?.time && !isUnfinished(cursor);
   }
 
   #isLocked(): Promise<boolean> {

@@ -5,7 +5,7 @@ import { marksOf } from '../engine/backend/claim-owner.js';
 import { checkedInspect } from '../engine/backend/reply-validation.js';
 import type { ClaimRequest, ClaimResult } from '../engine/claims.js';
 import type { LockEngine } from '../engine/lock-engine.js';
-import type { ClaimedJob } from '../jobs/job.js';
+import type { ClaimedJob, DurableJob } from '../jobs/job.js';
 import { claimKey, claimTtl, intervalTick, type Tick } from '../jobs/tick.js';
 import { MAX_REMEMBERED_JOBS } from './job-run.js';
 
@@ -14,8 +14,6 @@ export type InstanceState = 'listening' | 'started' | 'starting';
 
 /** How long an instance leaves a tick to the others, in ms. The gaps exceed the usual difference between two clocks. */
 const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 800 };
-/** A server is `started` until it listens, of which Nest 10 gives no notice. */
-const LISTEN_POLL_MS = 50;
 
 /**
  * Leaves ticks to the instances that are least likely to exit during a run. A worker keeps the jobs that nobody else
@@ -60,17 +58,13 @@ export class HeadStart {
   }
 
   /**
-   * Leaves the backlog of a job that servers have to them, for as long as this process may be a script that runs before
-   * they start. Returns whether it has waited.
+   * Returns for how many more ms a job that servers have is left to them, because this process may be a script that runs
+   * before they start. A tick that fires in that time does not expire in it.
    */
-  async leaveToServers(backend: Backend, job: ClaimedJob): Promise<boolean> {
-    const { clock, shutdownAnnounced } = this.engine;
-    const end = this.#createdAt + job.onOneInstance.maxDelay;
-    const waits = (): boolean =>
-      this.state() === 'started' && this.#isStandby(backend) && clock.now() < end && !shutdownAnnounced.aborted;
-    const hasWaited = waits();
-    while (waits()) await sleep(clock, LISTEN_POLL_MS, { until: shutdownAnnounced });
-    return hasWaited;
+  timeLeftToServers(backend: Backend, { onOneInstance, durable }: DurableJob): number {
+    if (this.state() !== 'started' || !this.#isStandby(backend)) return 0;
+    const duration = Math.min(onOneInstance.maxDelay, (durable.catchUp ?? Infinity) / 2);
+    return Math.max(0, this.#createdAt + duration - this.engine.clock.now());
   }
 
   /** Claims a tick, and shows by the claim of an interval whether a server has the job. */
