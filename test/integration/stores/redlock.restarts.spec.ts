@@ -21,9 +21,11 @@ it('a lock survives when the nodes restart one at a time without their data', as
   for (const [index, node] of nodes.entries()) {
     await node.server.restart();
     await untilAllVote(holder.store, peeks);
-    // The first renewal retakes the vote, and has ended when the second begins.
+    // Not always at the next renewal: one that the restart has cut off delays the retake until its timeout.
+    await until(async () => !hold.checkHeld() || (await peeks[index]!.exists(NAME)) === 1);
+    // The retake has been confirmed when the renewal after it begins.
     renewals.mockClear();
-    await until(() => !hold.checkHeld() || renewals.mock.calls.length >= 2);
+    await until(() => !hold.checkHeld() || renewals.mock.calls.length > 0);
     expect({ index, held: hold.checkHeld() }).toEqual({ index, held: true });
   }
   await expect(other.acquire('key', { wait: 0 })).rejects.toMatchObject({ key: 'key', holder: 'test' });
