@@ -201,37 +201,20 @@ describe('catchUp', () => {
     expect([ticks(), runs.filter(({ at }) => at < minute(4.5))]).toEqual([expected, []]);
   });
 
+  const [AFTER_TICK, BEFORE_TICK] = [minute(61), minute(60) - 1_000];
   it.each([
-    ['server', 'a script of 20 s', 20_000, 'server'],
-    ['server', 'a process without HTTP that stays', 70_000, 'other'],
-    ['worker', 'another worker', 1_000, 'other'],
-  ] as const)(
-    'gives the backlog of a %s, at which %s is first, to the right one',
-    async (kind, _, lifetime, runner) => {
-      const hourly = () => settle(CATCH_UP, Cron('0 0 * * * *'));
-      const first = await fleet.start('first', hourly(), { kind });
-      await elapse(5_000);
-      await first.close();
-      await advanceTo(minute(61));
-      const other = await fleet.start('other', hourly(), { kind: 'worker' });
-      await elapse(lifetime);
-      await other.close();
-      await fleet.start('server', hourly());
-      await elapse(1_000);
-      expect(runs).toMatchObject([{ tick: '60', instance: runner }]);
-    },
-  );
-
-  it.each([
-    ['a script of 20 s', '1h', 20_000, 'server'],
-    ['a process without HTTP that stays', '1h', 70_000, 'other'],
-    ['such a process, and would soon expire', '20s', 20_000, 'other'],
-  ])('runs the tick of a server that fires only in %s', async (_, catchUp, lifetime, runner) => {
+    ['a script of 20 s leaves the backlog to the server', 'server', '1h', AFTER_TICK, 20_000, 'server'],
+    ['a process without HTTP that stays gets the backlog of a server', 'server', '1h', AFTER_TICK, 70_000, 'other'],
+    ['a worker gets the backlog of another at once', 'worker', '1h', AFTER_TICK, 1_000, 'other'],
+    ['a script of 20 s leaves a new tick to the server', 'server', '1h', BEFORE_TICK, 20_000, 'server'],
+    ['a process without HTTP that stays gets a new tick', 'server', '1h', BEFORE_TICK, 70_000, 'other'],
+    ['a process without HTTP runs a new tick before it expires', 'server', '20s', BEFORE_TICK, 20_000, 'other'],
+  ] as const)('during a deploy, %s', async (_, kind, catchUp, otherStartsAt, lifetime, runner) => {
     const hourly = () => settle({ catchUp }, Cron('0 0 * * * *'));
-    const first = await fleet.start('first', hourly());
+    const first = await fleet.start('first', hourly(), { kind });
     await elapse(5_000);
     await first.close();
-    await advanceTo(minute(60) - 1_000);
+    await advanceTo(otherStartsAt);
     const other = await fleet.start('other', hourly(), { kind: 'worker' });
     await elapse(lifetime);
     await other.close();
