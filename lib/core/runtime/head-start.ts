@@ -58,8 +58,8 @@ export class HeadStart {
   }
 
   /**
-   * Returns for how many more ms a job that servers have is left to them, because this process may be a script that
-   * runs before they start. A tick that fires in that time does not expire in it.
+   * Returns how much longer this process leaves a job to the HTTP servers, in ms. A new process without HTTP may be a
+   * migration script, which would exit during the run. The limit of half of `catchUp` keeps new ticks from expiring.
    */
   timeLeftToServers(backend: Backend, { onOneInstance, durable }: DurableJob): number {
     if (this.state() !== 'started' || !this.#isStandby(backend)) return 0;
