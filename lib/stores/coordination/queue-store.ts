@@ -16,7 +16,7 @@ import { show } from '../../utils/show.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { closedError } from '../common/store-errors.js';
-import { Throttle } from '../common/throttle.js';
+import { Throttle } from '../../utils/throttle.js';
 import { EntryWatches } from './entry-watches.js';
 import { EntryHold, type LiveSession } from './live-session.js';
 import type { Entered, QueueDialect, QueuePosition } from './queue-dialect.js';

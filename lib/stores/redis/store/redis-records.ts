@@ -11,7 +11,7 @@ import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { readRecordOptions, type LiveRecord } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import { Throttle } from '../../common/throttle.js';
+import { Throttle } from '../../../utils/throttle.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
 import { flagOf, integerOf, listOf, script, textOf, wholeMs, type RedisScript } from '../client/redis-script.js';

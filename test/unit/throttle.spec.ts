@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import { Throttle } from '../../../lib/stores/common/throttle.js';
-import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
-import { nextTurn } from '../../support/time.js';
+import { Throttle } from '../../lib/utils/throttle.js';
+import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
+import { nextTurn } from '../support/time.js';
 
 /** Starts `count` requests on a throttle that admits two. */
 function start(count: number, throttle = new Throttle(2)) {

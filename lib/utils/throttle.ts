@@ -1,5 +1,5 @@
-import { onAbort } from '../../utils/cancellation.js';
-import { Backlog, type Queued } from '../../utils/fifo.js';
+import { onAbort } from './cancellation.js';
+import { Backlog, type Queued } from './fifo.js';
 
 interface QueuedRequest extends Queued<QueuedRequest> {
   readonly resolve: () => void;
