@@ -7,6 +7,8 @@ import type { Transaction, TransactionScope } from './transactions/transaction.j
 export class Caller {
   /** The start of the call, from which `wait` counts. */
   readonly since: number;
+  /** Orders the call in a queue. It is the start of the call, unless the call has taken precedence. */
+  rank: number;
   /** Whether the caller releases the lock itself, instead of running a callback under it. */
   readonly isManual: boolean;
   /** The most recent key for which the call had to wait. */
@@ -20,7 +22,7 @@ export class Caller {
     private readonly scope?: TransactionScope,
   ) {
     this.isManual = release === 'manual';
-    this.since = context.clock.now();
+    this.rank = this.since = context.clock.now();
   }
 
   /** The transaction that the call is a part of, unless that has gone on without it. */

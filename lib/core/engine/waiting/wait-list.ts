@@ -4,7 +4,7 @@ import { limitOf } from '../lock-request.js';
 import type { Waiter } from './waiter.js';
 
 /**
- * The waiters of one key in one process, in the order of arrival.
+ * The waiters of one key in one process, in the order in which their calls began.
  *
  * A *group* is what one grant of the store serves: readers with the same options that have no other mode between them,
  * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant, so a
@@ -34,9 +34,14 @@ export class WaitList {
     return this.#singleAttempts > 0;
   }
 
-  push(waiter: Waiter): void {
-    const group = this.#groupFor(waiter);
-    if (group === undefined || group.length === 0) this.#queue.push(waiter);
+  /** @param barrier the last waiter that the new one must not pass. Without one, it passes nobody. */
+  add(waiter: Waiter, barrier: Waiter | undefined): void {
+    const ahead = this.#placeFor(waiter, barrier);
+    const group = this.#groupFor(waiter, ahead);
+    if (group === undefined || group.length === 0) {
+      if (ahead === undefined) this.#queue.push(waiter);
+      else this.#queue.insertBehind(ahead, waiter);
+    }
     if (group !== undefined) {
       group.push(waiter);
       this.#groups ??= new Map();
@@ -76,10 +81,24 @@ export class WaitList {
     return waiters;
   }
 
+  /**
+   * Returns the waiter behind which a new one belongs. A call that has waited for an earlier key would always time out
+   * at the end of an overloaded queue, because the younger calls there keep their places until after its deadline.
+   */
+  #placeFor({ caller: { rank } }: Waiter, barrier: Waiter | undefined): Waiter | undefined {
+    let back = this.#queue.tail;
+    // From both ends, because the call is usually either one of the oldest or one of the youngest.
+    for (let front = barrier; front?.behind && back && back.caller.rank > rank; front = front.behind) {
+      if (front.behind.caller.rank > rank) return front;
+      back = back.before;
+    }
+    return back;
+  }
+
   /** Returns the group that a new waiter joins, an empty one if it is the first, or `undefined` if it cannot share. */
-  #groupFor({ request }: Waiter): Waiter[] | undefined {
+  #groupFor({ request }: Waiter, ahead: Waiter | undefined): Waiter[] | undefined {
     if (!canJoinGroup(request, 1, request, this.limits)) return undefined;
-    for (let first = this.#queue.tail; first && limitOf(first.request) === Infinity; first = first.before) {
+    for (let first = ahead; first && limitOf(first.request) === Infinity; first = first.before) {
       const group = this.#groups?.get(first);
       if (group !== undefined && canJoinGroup(first.request, group.length, request, this.limits)) return group;
     }

@@ -51,7 +51,8 @@ function start(world: World, plan: Plan): ReturnType<Workload> {
     const mayMeetStall = plan.stall > 0 && timeline.now < STALL_AT_MS + plan.stall;
     const record: Call = { process: process.host.name, kind: kind.name, mayMeetStall, isMeasured: false };
     const id = history[key].push(record);
-    const keys = [key, ...Array.from({ length: kind.furtherKeys ?? 0 }, (_, index) => `${key}:${id}:${index}`)];
+    const digit = Math.floor(timeline.random.between(0, 10));
+    const keys = kind.keys.map((each) => `${key}:${each.replace('<id>', `${id}`).replace('<digit>', `${digit}`)}`);
     const wait = key === 'patient' ? { wait: Infinity, signal } : { wait: WAIT_MS };
     const options = { ...kind.options, ...wait, ttl: TTL_MS + (id % (kind.ttls ?? 1)) };
     try {

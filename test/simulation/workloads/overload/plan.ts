@@ -5,8 +5,8 @@ import type { AcquireOptions } from '../../../../lib/index.js';
 export interface Kind {
   readonly name: string;
   readonly options: AcquireOptions;
-  /** The number of keys that the call locks after the busy one. No other call uses them. */
-  readonly furtherKeys?: number;
+  /** Its keys, which are locked in alphabetical order. `<id>` differs in each call, and `<digit>` has ten values. */
+  readonly keys: readonly string[];
   /** The number of different ttls that the calls use in turn. Default 1. */
   readonly ttls?: number;
 }
@@ -24,11 +24,15 @@ export interface Plan {
   readonly stall: number;
 }
 
-const WRITER: Kind = { name: 'writer', options: {} };
-const READER: Kind = { name: 'reader', options: { mode: 'shared' } };
-const PERMIT: Kind = { name: 'permit', options: { permits: 2 } };
+const WRITER: Kind = { name: 'writer', options: {}, keys: ['hot'] };
+const READER: Kind = { name: 'reader', options: { mode: 'shared' }, keys: ['hot'] };
+const PERMIT: Kind = { name: 'permit', options: { permits: 2 }, keys: ['hot'] };
 
-export const plans = fc.record<Plan>({
+const locking = (kind: Kind, ...keys: string[]): Kind => ({ ...kind, name: `${kind.name} of ${keys.join()}`, keys });
+
+const TWO_HOT_KEYS = [locking(WRITER, 'also hot', 'hot'), locking(WRITER, 'also hot'), WRITER];
+
+const anyPlans = fc.record<Plan>({
   kinds: fc.constantFrom(
     [WRITER],
     [PERMIT],
@@ -38,10 +42,15 @@ export const plans = fc.record<Plan>({
     [READER, WRITER, WRITER, WRITER],
     [PERMIT, PERMIT, WRITER],
     [PERMIT, PERMIT, READER, WRITER],
-    [{ ...WRITER, furtherKeys: 1 }],
-    [{ ...WRITER, furtherKeys: 4 }],
-    [{ ...PERMIT, furtherKeys: 1 }],
-    [{ ...READER, furtherKeys: 1 }, WRITER],
+    [locking(WRITER, 'hot', 'x<id>')],
+    [locking(WRITER, 'hot', 'w<id>', 'x<id>', 'y<id>', 'z<id>')],
+    [locking(PERMIT, 'hot', 'x<id>')],
+    [locking(READER, 'hot', 'x<id>'), WRITER],
+    [locking(WRITER, 'a<id>', 'hot'), WRITER],
+    [locking(WRITER, 'a<digit>', 'hot'), WRITER],
+    TWO_HOT_KEYS,
+    [locking(PERMIT, 'a<id>', 'hot'), PERMIT],
+    [locking(READER, 'a<id>', 'hot'), WRITER],
     [{ ...WRITER, ttls: 1_000 }],
     [{ ...PERMIT, ttls: 1_000 }],
     [{ ...PERMIT, ttls: 2 }],
@@ -53,3 +62,6 @@ export const plans = fc.record<Plan>({
   handOffs: fc.constantFrom(100, 100, 0),
   stall: fc.constantFrom(0, 0, 700, 1_500),
 });
+
+// After a call with precedence has sat through a stall, the next one is not due before the measured period ends.
+export const plans = anyPlans.map((plan) => (plan.kinds === TWO_HOT_KEYS ? { ...plan, stall: 0 } : plan));
