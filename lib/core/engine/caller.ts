@@ -13,7 +13,10 @@ export class Caller {
   readonly isManual: boolean;
   /** The most recent key for which the call had to wait. */
   contendedKey: string | undefined;
+  keyCount = 1;
   acquiredKeys = 0;
+  /** The largest of the store's tokens for the acquired keys. */
+  highestFence = -1n;
   readonly #asyncContext = new AsyncResource('DistributedLock');
 
   constructor(

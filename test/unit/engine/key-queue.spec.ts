@@ -312,7 +312,7 @@ describe('maxWaiters', () => {
 describe('a backlog', () => {
   it.each<[AcquireOptions, number, AcquireOptions]>([
     [PERMITS, 100, PERMITS],
-    [{ mode: 'shared', renew: false }, 1, {}],
+    [{ mode: 'shared', minHold: '1s' }, 1, {}],
   ])('of %j puts 8 requests into the queue of the store', async (mode, holders, holdersMode) => {
     await hold(holders, holdersMode);
     times(150, () => call(mode));

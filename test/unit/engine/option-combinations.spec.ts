@@ -96,15 +96,31 @@ describe('several keys', () => {
     });
   });
 
-  it('are never taken over by hand-off, after which a new token would cover a key that is gone', async () => {
-    const first = await locks.acquire('a');
-    const callback = jest.fn();
-    fleet.track(locks.withLock(['a', 'b'], { wait: 100 }, callback));
-    await fleet.store.forceRelease('a');
-    await fleet.occupy('a', 1_000);
-    await first.release();
+  it.each(['a', 'b'])(
+    'do not take over %s by hand-off if a newer token would cover a key that is gone',
+    async (key) => {
+      const first = await locks.acquire(key);
+      await fleet.store.forceRelease(key);
+      await fleet.occupy(key, 1_000);
+      const callback = jest.fn();
+      fleet.track(locks.withLock(['a', 'b'], { wait: 100 }, callback));
+      await fleet.clock.advance(0);
+      await first.release();
+      await fleet.clock.advance(100);
+      expect(callback).not.toHaveBeenCalled();
+    },
+  );
+
+  it('take over their last key by hand-off if it has the newest token, and pass it on', async () => {
+    await fleet.occupy('b', 100);
+    const tokens: bigint[] = [];
+    for (const keys of [['b'], ['a', 'b'], ['b']]) {
+      fleet.track(locks.withLock(keys, (lock) => tokens.push(lock.fencingToken)));
+      await fleet.clock.advance(1);
+    }
     await fleet.clock.advance(100);
-    expect(callback).not.toHaveBeenCalled();
+    expect(tokens.map((token) => token - tokens[0]!)).toEqual([0n, 1n, 2n]);
+    expect(await locks.withLock('a', (lock) => lock.fencingToken)).toBeGreaterThan(tokens[1]!);
   });
 
   it('keeps no key for minHold when the call is refused', async () => {

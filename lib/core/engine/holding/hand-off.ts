@@ -13,6 +13,8 @@ export interface HandOffLimits {
 export const DEFAULT_HAND_OFF: HandOffLimits = { max: 100, time: 25 };
 
 const MAX_HAND_OFFS = 2 ** Number(HAND_OFF_BITS) - 1;
+/** The fraction of its ttl that a reader with `renew: false` may lose by joining a lease that is already held. */
+const MAX_UNRENEWED_AGE = 1 / 100;
 
 /** Combines the store's token with the number of hand-offs, so that each local holder gets a larger token. */
 export function fencingToken(fence: bigint, handOffs: number): bigint {
@@ -20,19 +22,16 @@ export function fencingToken(fence: bigint, handOffs: number): bigint {
 }
 
 /** Whether the next caller can take over the lease of a released hold without a round trip. */
-export function canHandOff(hold: Hold, next: LockRequest, { max, time }: HandOffLimits, now: number): boolean {
+export function canHandOff(hold: Hold, next: LockRequest, limits: HandOffLimits, now: number): boolean {
   const { lease, request } = hold;
-  // The next caller inherits the rest of the lease, which must leave time for a renewal.
-  const minRemaining = lease.isRenewable ? request.ttl / 2 : 1;
   return (
     limitOf(request) !== Infinity &&
+    request.renew &&
     canUseSameLease(request, next) &&
-    !lease.mayExceedTtl &&
     !hold.isBorrowed &&
-    lease.sharedToken === undefined &&
-    hold.handOffs < Math.min(max, MAX_HAND_OFFS) &&
-    now - lease.grantedAt < time &&
-    lease.validUntil - now >= minRemaining
+    lease.raisedToken === undefined &&
+    hold.handOffs < Math.min(limits.max, MAX_HAND_OFFS) &&
+    isFresh(hold, limits, now)
   );
 }
 
@@ -50,8 +49,25 @@ export function canJoinGroup(first: LockRequest, size: number, reader: LockReque
   );
 }
 
+/** Whether `reader` can share the lease of a hold. Like a hand-off, it may pass a writer in another process. */
+export function canJoinHold(hold: Hold, reader: LockRequest, limits: HandOffLimits, now: number): boolean {
+  return canJoinGroup(hold.request, hold.lease.holderCount, reader, limits) && isFresh(hold, limits, now);
+}
+
+/** Whether a further caller can inherit the rest of a hold's lease. */
+function isFresh({ lease, request: { ttl, renew } }: Hold, { time }: HandOffLimits, now: number): boolean {
+  // The rest must leave time for a renewal.
+  const minRemaining = lease.isRenewable ? ttl / 2 : 1;
+  const maxAge = renew ? time : Math.min(time, ttl * MAX_UNRENEWED_AGE);
+  return !lease.mayExceedTtl && now - lease.grantedAt < maxAge && lease.validUntil - now >= minRemaining;
+}
+
 function canUseSameLease(one: LockRequest, other: LockRequest): boolean {
   return (
-    one.handOff && other.handOff && one.renew && other.renew && one.ttl === other.ttl && limitOf(one) === limitOf(other)
+    one.handOff &&
+    other.handOff &&
+    one.renew === other.renew &&
+    one.ttl === other.ttl &&
+    limitOf(one) === limitOf(other)
   );
 }

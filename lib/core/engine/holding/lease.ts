@@ -50,13 +50,12 @@ export class Lease implements Due {
   dueAt = Infinity;
   slot = 0;
   readonly grantedAt: number;
+  /** The number of holders that it has had. */
+  holderCount = 0;
   /** The time at which the `minHold` of its latest holder ends. The key stays locked until then. */
   minHoldEnd = -Infinity;
-  /**
-   * The common fencing token of a call with several keys. It may come from another key, so a hand-off would give the
-   * next holder a smaller one.
-   */
-  sharedToken: bigint | undefined;
+  /** The token that its holder has from another key of its call. A hand-off would give the next holder a smaller one. */
+  raisedToken: bigint | undefined;
 
   #ended = false;
   #loss: { readonly reason: string; readonly cause: unknown } | undefined;
@@ -100,6 +99,11 @@ export class Lease implements Due {
       const reply = replies.then((renewals) => renewals[index] as Renewal);
       void lease.#trackRenewal((requests[index] as RenewRequest).ttl, sentAt, reply);
     });
+  }
+
+  /** The ttl of its holders. */
+  get ttl(): number {
+    return this.#ttl;
   }
 
   get listeners(): readonly LeaseListener[] {

@@ -15,6 +15,8 @@ export class LocalLeases {
   /** The retained leases that have been lost. They only await their release, and block no caller. */
   readonly #lost = new Set<Lease>();
   #exclusive: Lease | undefined;
+  /** The newest lease of readers for each ttl. Most keys never have one, so it is created for the first. */
+  #newestShared: Map<number, Lease> | undefined;
 
   constructor(private readonly clock: Clock) {}
 
@@ -50,6 +52,14 @@ export class LocalLeases {
     return this.#active().some(({ grantedAt }) => grantedAt >= time);
   }
 
+  newestShared(ttl: number): Lease | undefined {
+    return this.#newestShared?.get(ttl);
+  }
+
+  noteShared(lease: Lease): void {
+    if (this.#leases.has(lease)) (this.#newestShared ??= new Map()).set(lease.ttl, lease);
+  }
+
   /** Adds a lease, or keeps one that is handed off. */
   add(lease: Lease, { isExclusive }: { readonly isExclusive: boolean }): void {
     this.#leases.set(lease, undefined);
@@ -81,6 +91,7 @@ export class LocalLeases {
     this.#leases.get(lease)?.cancel();
     this.#leases.delete(lease);
     this.#lost.delete(lease);
+    if (this.newestShared(lease.ttl) === lease) this.#newestShared?.delete(lease.ttl);
     if (this.#exclusive === lease) this.#exclusive = undefined;
   }
 

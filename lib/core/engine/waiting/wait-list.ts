@@ -7,8 +7,7 @@ import type { Waiter } from './waiter.js';
  * The waiters of one key in one process, in the order in which their calls began.
  *
  * A *group* is what one grant of the store serves: readers with the same options that have no other mode between them,
- * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant, so a
- * reader never joins a lease that is already held, which could starve a writer.
+ * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant.
  */
 export class WaitList {
   /** The first waiter of each group. */

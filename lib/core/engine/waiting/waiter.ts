@@ -13,6 +13,7 @@ import type { Caller } from '../caller.js';
 import type { EngineContext } from '../engine-context.js';
 import type { Activity } from '../grace-period.js';
 import type { Hold } from '../holding/hold.js';
+import type { Lease } from '../holding/lease.js';
 import { limitOf, type LockRequest } from '../lock-request.js';
 import { about, type LockEvents } from '../reporting/lock-events.js';
 import type { WaitTrace } from '../reporting/lock-telemetry.js';
@@ -136,6 +137,16 @@ export class Waiter implements Queued<Waiter>, Activity {
     return !this.isSingleAttempt && this.caller.acquiredKeys > 0 && this.enqueuedAt >= this.#extendedDeadline;
   }
 
+  /**
+   * Whether it may take over the lease of an earlier holder. The store may have lost that lease since, so no other key
+   * may give the call a newer token, with which it could write past the key's real holder.
+   */
+  mayInherit({ storeHold: { fence } }: Lease): boolean {
+    if (fence === undefined || this.#backend.store.guarantees.fencing !== 'global') return true;
+    const { keyCount, acquiredKeys, highestFence } = this.caller;
+    return acquiredKeys === keyCount - 1 && fence > highestFence;
+  }
+
   /** Starts the timeout, and listens to the caller's signal. */
   start(queue: WaiterQueue): void {
     const { wait, signal } = this.request;
@@ -170,6 +181,8 @@ export class Waiter implements Queued<Waiter>, Activity {
     this.#stop();
     this.#hold = hold;
     this.caller.acquiredKeys += 1;
+    const { fence } = hold.lease.storeHold;
+    if (fence !== undefined && fence > this.caller.highestFence) this.caller.highestFence = fence;
     hold.trace = this.#trace?.granted(handedOff);
     this.caller.emit('acquired', () => ({ ...this.#about, waited: acquiredAt - this.enqueuedAt, handedOff }));
     this.#resolve(hold);
