@@ -1,6 +1,7 @@
 // The rules of `KeyQueue`, as callers and the store see them. `contended-or-unavailable.spec.ts` has those for the kind
 // of a refusal, and `shared-leases.spec.ts` those for groups of readers.
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { WaitList } from '../../../lib/core/engine/waiting/wait-list.js';
 import {
   LockContendedError,
   type AcquireOptions,
@@ -306,6 +307,20 @@ describe('maxWaiters', () => {
     await fleet.clock.advance(ROUND_TRIP);
     expect(calls.findIndex(({ error }) => error !== undefined)).toBe(21);
     expect(calls.filter(({ error }) => error === undefined)).toHaveLength(21);
+  });
+
+  it.each([100, 1_000])('of %d costs no walk of the queue for each arrival or turn', async (maxWaiters) => {
+    const walks = jest.spyOn(WaitList.prototype, 'toArray');
+    const use = (service: LockService) =>
+      fleet.track(service.withLock('key', { permits: 2, maxWaiters, wait: '1m' }, () => fleet.sleep(30)));
+    times(50, () => use(rival));
+    const calls = [use(locks)];
+    await fleet.clock.advance(ROUND_TRIP);
+    calls.push(...times(299, () => use(locks)));
+    await fleet.clock.advance(30_000);
+    expect(calls.filter(({ error }) => error === undefined)).toHaveLength(Math.min(300, maxWaiters + 1));
+    expect(walks.mock.calls.length).toBeLessThan(5);
+    walks.mockRestore();
   });
 });
 

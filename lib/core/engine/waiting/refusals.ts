@@ -53,12 +53,18 @@ export class Refusals {
     return obstacle.kind === 'contended' ? { ...obstacle, maxWaiters } : obstacle;
   }
 
+  /** Whether `surplusWaiters()` would include a new waiter. It does not walk the queue, which may be long. */
+  isSurplus(waiter: Waiter): boolean {
+    const undecided = this.requests.undecidedWaiters;
+    return this.#countBlocked(undecided.length) > waiter.request.maxWaiters && !undecided.includes(waiter);
+  }
+
   /** Returns the waiters that exceed their `maxWaiters`, among those that the store has shown to be blocked. */
   surplusWaiters(): Waiter[] {
     const undecided = new Set(this.requests.undecidedWaiters);
     const surplus: Waiter[] = [];
-    // Without a local holder, the first waiter is the next holder, and is not counted.
-    let ahead = this.leases.size === 0 ? -1 : 0;
+    if (this.#countBlocked(undecided.size) <= this.waiters.smallestMaxWaiters) return surplus;
+    let ahead = -this.#nextHolders;
     for (const waiter of this.waiters.toArray()) {
       if (undecided.has(waiter)) continue;
       if (ahead < waiter.request.maxWaiters) ahead += 1;
@@ -104,6 +110,15 @@ export class Refusals {
     // semaphore always has a request in flight. One grant since its arrival rules out an outage.
     const isAttemptWithoutReply = waiter.isSingleAttempt && requests.statusSourceOf(waiter) === undefined;
     return isAttemptWithoutReply && leases.hasGrantSince(waiter.enqueuedAt);
+  }
+
+  #countBlocked(undecided: number): number {
+    return this.waiters.length - undecided - this.#nextHolders;
+  }
+
+  /** Without a local holder, the first waiter is the next holder, and `maxWaiters` does not count it. */
+  get #nextHolders(): number {
+    return this.leases.size === 0 ? 1 : 0;
   }
 
   /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */

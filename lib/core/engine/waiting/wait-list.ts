@@ -10,6 +10,9 @@ import type { Waiter } from './waiter.js';
  * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant.
  */
 export class WaitList {
+  /** The smallest `maxWaiters` that a waiter has had. A shorter list needs no scan for surplus waiters. */
+  smallestMaxWaiters = Infinity;
+
   /** The first waiter of each group. */
   readonly #queue = new Fifo<Waiter>();
   /** The group of each reader that can share a lease. Most keys never have one, so it is created for the first. */
@@ -47,6 +50,7 @@ export class WaitList {
       this.#groups.set(waiter, group);
     }
     this.#count(waiter, 1);
+    this.smallestMaxWaiters = Math.min(this.smallestMaxWaiters, waiter.request.maxWaiters);
   }
 
   /** Removes the waiter, and returns whether it was listed. */
