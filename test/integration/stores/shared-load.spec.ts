@@ -12,6 +12,7 @@ import {
   type QueueStatus,
   type StoreHold,
 } from '../../../lib/core/contract/index.js';
+import { within } from '../../../lib/core/deadline.js';
 import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/holding/hand-off.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
@@ -37,7 +38,7 @@ import { EtcdBackend } from '../../support/stores/etcd-backend.js';
 import { MysqlBackend } from '../../support/stores/mysql-backend.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { RedisBackend } from '../../support/stores/redis/redis-backend.js';
-import { take } from '../../support/stores/requests.js';
+import { request as attempt, take } from '../../support/stores/requests.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
@@ -218,23 +219,25 @@ function batchesChanges(
   createStore: () => LockStore,
   setLastToken: (token: bigint) => unknown,
   table: {
-    replace(swap: never, priority: never): unknown;
+    join(key: string, joiners: never): unknown;
+    update(key: string, updates: never, priority: never): unknown;
+    snapshot(key: string, priority: never, isWanted: never): unknown;
     enqueue: (key: string, tickets: readonly Ticket[], life: number, priority: never) => unknown;
   },
 ): void {
-  it('joins, renews and releases many holders in one swap each, with a token for each holder', async () => {
+  it('joins, renews and releases many holders in one batch each, with a token for each holder', async () => {
     const store = await opened(createStore());
     const key = ownerToken();
     const first = await request(store, key, SHARED).hold;
-    const swaps = jest.spyOn(table, 'replace');
+    const [joins, updates] = [jest.spyOn(table, 'join'), jest.spyOn(table, 'update')];
 
     const holds = await Promise.all(times(200, () => request(store, key, SHARED).hold));
-    expect(swaps).toHaveBeenCalledTimes(1);
+    expect(joins).toHaveBeenCalledTimes(1);
     const outcomes = await store.renew?.(holds.map((hold) => ({ hold, ttl: TTL })));
     expect(new Set(outcomes)).toEqual(new Set(['renewed']));
-    expect(swaps).toHaveBeenCalledTimes(2);
+    expect(updates).toHaveBeenCalledTimes(1);
     expect(new Set(await Promise.all(holds.map((hold) => hold.release())))).toEqual(new Set([true]));
-    expect(swaps).toHaveBeenCalledTimes(3);
+    expect(updates).toHaveBeenCalledTimes(2);
 
     await first.release();
     const writer = await request(store, key, EXCLUSIVE).hold;
@@ -256,6 +259,45 @@ function batchesChanges(
     expect(fences.filter((fence, index) => fence <= (fences[index - 1] ?? last))).toEqual([]);
   });
 
+  it('reports for each holder of a batch whether it was still one', async () => {
+    const [store, key] = [await opened(createStore()), ownerToken()];
+    const holds = await Promise.all(times(120, () => take(store, key, { mode: SHARED, ttl: TTL })));
+    const isGone = (index: number): boolean => index % 7 === 0;
+    await Promise.all(holds.filter((_, index) => isGone(index)).map((hold) => hold.release()));
+
+    const outcomes = await store.renew?.(holds.map((hold, index) => ({ hold, ttl: (1 + (index % 2)) * HOUR })));
+    expect(outcomes).toEqual(times(120, (index) => (isGone(index) ? 'lost' : 'renewed')));
+    const { holders = [] } = (await store.inspect(key)) ?? {};
+    expect(holders.map(({ owner, remaining = 0 }) => [owner, Math.round(remaining / HOUR)])).toEqual(
+      holds.flatMap(({ owner }, index) => (isGone(index) ? [] : [[owner, 1 + (index % 2)]])),
+    );
+    expect(await Promise.all(holds.map((hold) => hold.release()))).toEqual(times(120, (index) => !isGone(index)));
+    await take(store, key);
+  });
+
+  it.each<[string, LockMode, LockMode[], number]>([
+    ['a writer', SHARED, [EXCLUSIVE], 0],
+    ['a reader', modeOf(3), [SHARED], 0],
+    ['a permit', SHARED, [modeOf(9)], 0],
+    ['a smaller limit', modeOf(9), [modeOf(2)], 1],
+    ['a larger limit', modeOf(3), [modeOf(9), modeOf(9)], 1],
+    ['the same limit', modeOf(3), [modeOf(3)], 2],
+    ['other readers', SHARED, [SHARED], 3],
+  ])('admits only those that still fit if %s took the key after the snapshot', async (_, mode, rivals, fitting) => {
+    const [store, other, key] = [await opened(createStore()), await opened(createStore()), ownerToken()];
+    const { snapshot } = table;
+    jest.spyOn(table, 'snapshot').mockImplementationOnce(async function (this: unknown, ...args) {
+      const outdated: unknown = await snapshot.apply(this, args);
+      for (const rival of rivals) await take(other, key, { mode: rival, ttl: TTL });
+      return outdated;
+    });
+
+    const results = await Promise.all(times(3, () => store.acquire(attempt(key, { mode, ttl: TTL }))));
+
+    expect(results.map(({ acquired }) => acquired)).toEqual(times(3, (index) => index < fitting));
+    expect((await store.inspect(key))?.holders?.length ?? 1).toBe(rivals.length + fitting);
+  });
+
   it('extends the lease of a reader that retries', async () => {
     const [store, key] = [await opened(createStore()), ownerToken()];
     const { owner } = await take(store, key, { mode: SHARED, ttl: TTL });
@@ -265,7 +307,7 @@ function batchesChanges(
   });
 
   it.each([
-    ['hold', 'replace', SHARED],
+    ['hold', 'join', SHARED],
     ['ticket', 'enqueue', EXCLUSIVE],
   ] as const)('requests a clean-up for a reader whose %s was written without a reply', async (_, statement, mode) => {
     const [store, key, owner] = [await opened(createStore()), ownerToken(), ownerToken()];
@@ -297,15 +339,49 @@ function batchesChanges(
     ) {
       return enqueue.call(this, key, tickets, TTL, priority);
     });
-    const swaps = jest.spyOn(table, 'replace');
+    const joins = jest.spyOn(table, 'join');
 
     const readers = times(100, () => request(store, key, SHARED));
     await Promise.all(readers.map(({ queued }) => queued));
     expect(enqueues.mock.calls[0]?.[1]).toHaveLength(100);
     await writer.release();
     await Promise.all(readers.map(({ hold }) => hold));
-    expect(swaps.mock.calls.length).toBeLessThanOrEqual(5);
+    expect(joins.mock.calls.length).toBeLessThanOrEqual(5);
     expect((await store.inspect(key))?.waiters).toBe(0);
+  });
+}
+
+/** Defines the tests of a process that is further from the server than those that keep a key busy. */
+function servesDistantProcess(
+  backend: () => Backend & { url: string; directUrl: string },
+  storeAt: (url: string) => LockStore,
+): void {
+  it.each([
+    ['a shared lock', SHARED],
+    ['a permit', modeOf(5)],
+    ['one of too few permits', modeOf(2)],
+  ])('lets a distant process take, renew and release %s that others change all the time', async (_, mode) => {
+    const [distant, key] = [await opened(storeAt(backend().url)), ownerToken()];
+    const neighbours = await Promise.all(times(3, () => opened(storeAt(backend().directUrl))));
+    const first = await take(distant, key, { mode, ttl: TTL });
+    backend().proxy!.roundTrip = 100;
+    let isBusy = true;
+    const load = neighbours.map(async (store) => {
+      while (isBusy) await (await request(store, key, mode).hold).release();
+    });
+    const steps: unknown[] = [];
+    const work = async (): Promise<void> => {
+      for (let hold = first; steps.length < 6; hold = await request(distant, key, mode).hold)
+        steps.push(await distant.renew?.([{ hold, ttl: TTL }]), await hold.release());
+    };
+
+    try {
+      await within(work(), 20_000, 'the distant process');
+    } finally {
+      isBusy = false;
+      await Promise.all(load);
+    }
+    expect(steps).toEqual(times(3, () => [['renewed'], true]).flat());
   });
 }
 
@@ -316,10 +392,9 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
     ['a permit', modeOf(2)],
   ])('while other calls keep the pool busy, a wait for %s', (_, mode) => {
     it.each([
-      ['in the queue', isQueued],
-      // The first status is reported just before the ticket is written.
-      ['in its first attempt', () => true],
-    ])('that is cancelled %s removes its ticket', async (_, cancelsAt) => {
+      ['in the queue', false],
+      ['while its ticket is written', true],
+    ])('that is cancelled %s removes its ticket', async (_, cancelsEarly) => {
       const [idle, busy] = [await opened(createStore()), await opened(createStore())];
       const [key, owner, wait] = [ownerToken(), ownerToken(), new AbortController()];
       await take(idle, key, { ttl: TTL });
@@ -327,6 +402,7 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
       const { enqueue } = ServerTable.prototype;
       const ticketsAfterEnqueue: unknown[] = [];
       jest.spyOn(ServerTable.prototype, 'enqueue').mockImplementation(async function (this: ServerTable, ...args) {
+        if (cancelsEarly) wait.abort();
         await enqueue.apply(this, args);
         ticketsAfterEnqueue.push(await tickets());
       });
@@ -336,7 +412,7 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
       });
 
       const onStatus = (status: QueueStatus): void => {
-        if (cancelsAt(status)) wait.abort();
+        if (isQueued(status)) wait.abort();
       };
       await failureOf(take(busy, key, { mode, owner, wait: true, signal: wait.signal, onStatus }));
       const abandoned = busy.abandon(key, owner);
@@ -355,18 +431,15 @@ function withdrawsOnBusyPool(createStore: () => LockStore): void {
     async function interrupted(signal: AbortSignal, interrupt: () => void): Promise<Error> {
       const [store, key] = [await opened(createStore()), ownerToken()];
       await take(store, key, { ttl: TTL });
-      const { snapshot } = ServerTable.prototype;
-      jest
-        .spyOn(ServerTable.prototype, 'snapshot')
-        .mockImplementationOnce(snapshot)
-        .mockImplementationOnce(function (this: ServerTable, ...args) {
-          interrupt();
-          return snapshot.apply(this, args);
-        });
+      const { enqueue } = ServerTable.prototype;
+      jest.spyOn(ServerTable.prototype, 'enqueue').mockImplementationOnce(async function (this: ServerTable, ...args) {
+        await enqueue.apply(this, args);
+        interrupt();
+      });
       return failureOf(take(store, key, { mode: SHARED, wait: true, signal }));
     }
 
-    it('that is cancelled while it waits for a connection removes its ticket with one statement', async () => {
+    it('that is cancelled removes its ticket with one statement', async () => {
       const [wait, dequeues] = [new AbortController(), jest.spyOn(ServerTable.prototype, 'dequeue')];
       await interrupted(wait.signal, () => wait.abort());
       expect(dequeues).toHaveBeenCalledTimes(1);
@@ -511,6 +584,7 @@ if (hasServer('postgres')) {
     const setLastToken = (token: bigint) => backend().query(`SELECT setval('distributed_lock_fence', ${token})`);
     servesEveryCaller(backend, createStore);
     batchesChanges(createStore, setLastToken, ServerTable.prototype);
+    servesDistantProcess(backend, (connection) => postgresStore({ connection, ...PATIENT }));
     withdrawsOnBusyPool(() => postgresStore({ connection: backend().url, ...PATIENT, pollInterval: '1m' }));
   });
 }
@@ -525,6 +599,7 @@ if (hasServer('mysql')) {
     };
     servesEveryCaller(backend, createStore);
     batchesChanges(createStore, setLastToken, ServerTable.prototype);
+    servesDistantProcess(backend, (connection) => mysqlStore({ connection, ...PATIENT }));
     withdrawsOnBusyPool(() => mysqlStore({ connection: backend().url, ...PATIENT, pollInterval: '1m' }));
   });
 }

@@ -1,4 +1,5 @@
 // The column `holders`, which lists the holders of a shared lock or of permits as JSON.
+import { randomBytes } from 'node:crypto';
 import type { HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
 import { parseJson } from '../../../utils/parse-json.js';
 import type { KeyRow } from './lock-table.js';
@@ -23,6 +24,12 @@ type Entry = readonly [owner: string, limit: number, since: number, until: numbe
 const isEntry = (value: unknown): value is Entry =>
   Array.isArray(value) && value.map((field) => typeof field).join() === 'string,number,number,number,string';
 
+/**
+ * A regular expression for the servers. It matches the text of an entry up to its label, and has no backslash, whose
+ * meaning in SQL depends on a setting.
+ */
+export const ENTRY_START = '^[^{"] *"[^",]*"(, *[0-9.]+){3}, *"';
+
 /** Returns the holders of a row. An entry of a later release counts as an exclusive holder until the row expires. */
 export function liveHolders({ now, holders, label, remaining }: Row): Holder[] {
   if (holders === undefined) return [];
@@ -42,10 +49,16 @@ function entriesOf(holders: string): unknown[] {
   return Array.isArray(entries) && entries.length > 0 ? entries : [holders];
 }
 
+/** Creates the owner of a shared row. Each write needs a new one, because earlier releases compare it to swap the row. */
+export const newVersion = (): string => randomBytes(16).toString('hex');
+
+/** Returns a limit as the tables store it. */
+export const storedLimit = (limit: number): number => (limit === Infinity ? 0 : limit);
+
 export function formatHolders(holders: readonly Holder[]): string {
   return JSON.stringify(
     holders.map(({ owner, limit, since, until, label, entry }) =>
-      entry === undefined ? [owner, limit === Infinity ? 0 : limit, since, until, label] : entry,
+      entry === undefined ? [owner, storedLimit(limit), since, until, label] : entry,
     ),
   );
 }

@@ -1,5 +1,5 @@
 import type { BoundStatement, RunSql, SqlResult, Statement } from '../statement.js';
-import type { Renewals, Ticket } from './lock-table.js';
+import type { HolderUpdate, Joiner, Renewals, Ticket } from './lock-table.js';
 
 /**
  * The statements of a lock table. Each runs in autocommit mode, and reads the server's clock when it executes. Times in
@@ -102,6 +102,22 @@ export interface LockBatches {
   release(run: RunSql, rows: readonly HashedOwner[]): Promise<(boolean | undefined)[]>;
   /** Whether the server has rolled back a batch for a reason that may concern only one of its keys. */
   isKeyError(error: unknown): boolean;
+}
+
+export interface HashedJoin extends Pick<HashedAcquisition, 'id' | 'key' | 'label'> {
+  /** Each `label` is JSON, and a `limit` of 0 means unlimited. */
+  readonly joiners: readonly Joiner[];
+}
+
+/** Edits the column `holders` on the server, while the row is locked. */
+export interface HolderDialect {
+  /**
+   * Does `LockTable.join`, and returns the first fencing token. Removes the tickets only if
+   * {@link LockStatements.acquireDequeues} is set.
+   */
+  join(run: RunSql, join: HashedJoin): Promise<bigint | undefined>;
+  /** Does `LockTable.update`. */
+  update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]>;
 }
 
 /** The server-specific parts of a lock table. */

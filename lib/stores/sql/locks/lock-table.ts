@@ -63,15 +63,17 @@ export interface KeySnapshot extends KeyRow {
   readonly queue: readonly (Ticket & { readonly remaining: number })[];
 }
 
-/** A compare-and-swap of the row of a key. */
-export interface Swap {
-  /** The owner of the live row, or `undefined` if the key must be free. */
-  readonly before: string | undefined;
-  readonly next: Acquisition;
-  /** The new {@link KeyRow.holders}. Absent for an exclusive lock. */
-  readonly holders?: string;
-  /** The number of fencing tokens to issue. Must be 1 for a free key. */
-  readonly tokens: number;
+/** An owner that is to become one of the holders of a key. */
+export interface Joiner extends Ticket, Pick<Acquisition, 'label' | 'ttl'> {
+  /** Whether it may have a ticket. */
+  readonly hasTicket: boolean;
+}
+
+/** The renewal or the release of one of the holders of a key. */
+export interface HolderUpdate {
+  readonly owner: string;
+  /** The new lease time in ms. Absent for a release. */
+  readonly ttl?: number;
 }
 
 /** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
@@ -108,11 +110,24 @@ export interface LockTable extends Pick<
   /** Removes tickets, and wakes the next in the queue where it can. */
   dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void>;
   /**
-   * Swaps the row of a key, regardless of its queue. Wakes the first in the queue where it can.
+   * Gives the live exclusive lock of `before` to the next owner, regardless of the queue.
    *
-   * @returns the last of `swap.tokens` consecutive fencing tokens, or `undefined` if the row has changed
+   * @returns the new fencing token, or `undefined` if `before` does not hold the key
    */
-  replace(swap: Swap, priority: Priority): Promise<bigint | undefined>;
+  transfer(before: string, next: Acquisition): Promise<bigint | undefined>;
+  /**
+   * Adds all joiners to the holders of a key and removes their tickets, or does nothing if they do not all fit. They
+   * must fit a free key. It ignores the queue, and wakes the next in it where it can.
+   *
+   * @returns the grant of the first joiner. The following tokens belong to the others.
+   */
+  join(key: string, joiners: readonly Joiner[]): Promise<Grant | undefined>;
+  /**
+   * Renews or releases distinct holders of a key, and wakes the next in the queue where it can.
+   *
+   * @returns the owners that were still holders
+   */
+  update(key: string, updates: readonly HolderUpdate[], priority: Priority): Promise<ReadonlySet<string>>;
   /** Extends the leases that are still live. */
   renew(leases: readonly LeaseRequest[]): Promise<Renewals>;
   list(request: ListRequest): Promise<ListedKey[]>;

@@ -1,5 +1,4 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
-import { LockStoreError } from '../../../core/errors/index.js';
 import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
@@ -15,19 +14,20 @@ import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
 import { Batcher } from './batcher.js';
 import { BlockedKeys } from './blocked-keys.js';
-import { holderOf, inspectShared } from './holder-list.js';
-import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
+import { holderOf, inspectShared, storedLimit } from './holder-list.js';
+import type { HashedAcquisition, HashedOwner, HolderDialect, LockDialect } from './lock-dialect.js';
 import type {
   Acquisition,
   AttemptResult,
   Grant,
+  HolderUpdate,
+  Joiner,
   KeyRow,
   KeySnapshot,
   KeyState,
   LockTable,
   Refused,
   Renewals,
-  Swap,
   Ticket,
 } from './lock-table.js';
 
@@ -44,6 +44,7 @@ interface FirstAttempt {
 /** The parts that are built when the store opens, because the schema of its tables is not known earlier. */
 interface Opened {
   readonly dialect: LockDialect;
+  readonly holders: HolderDialect;
   readonly acquisitions: Batcher<FirstAttempt, Grant | false>;
   readonly releases: Batcher<Release, boolean>;
 }
@@ -51,6 +52,7 @@ interface Opened {
 export interface ServerTableOptions extends Pick<StoreGuarantees, 'wakeUp'> {
   /** @param names the quoted, qualified names of the tables */
   dialectOf(names: LockTables): LockDialect;
+  holdersOf(names: LockTables): HolderDialect;
 }
 
 const BEFORE_FIRST_ID = Buffer.alloc(0);
@@ -152,7 +154,7 @@ export class ServerTable implements LockTable {
     priority: Priority,
     signal?: AbortSignal,
   ): Promise<void> {
-    const stored = tickets.map(({ owner, limit }) => ({ owner, limit: limit === Infinity ? 0 : limit }));
+    const stored = tickets.map(({ owner, limit }) => ({ owner, limit: storedLimit(limit) }));
     await this.#runner.use({ priority, signal }, async (run) => {
       for (const { text, params } of this.#dialect.statements.enqueue(keyHash(key), stored, life))
         await run(text, params);
@@ -164,14 +166,40 @@ export class ServerTable implements LockTable {
     await this.#runner.use({ priority }, (run) => run(text, params));
   }
 
-  async replace({ before, next, holders, tokens }: Swap, priority: Priority): Promise<bigint | undefined> {
-    const { statements, maxHoldersBytes = Infinity } = this.#dialect;
-    if (Buffer.byteLength(holders ?? '') > maxHoldersBytes)
-      throw new LockStoreError(`"${next.key}" has too many holders: their list would exceed ${maxHoldersBytes} bytes`);
-    const statement = before === undefined ? statements.acquirePastQueue : statements.replace;
-    const json = holders === undefined ? null : this.#codec.encodeJson(holders);
-    const params = parameters(statement, { ...hashedAcquisition(next, this.#codec), before, holders: json, tokens });
-    return this.#dialect.readFence(await this.#writeRow(next.key, priority, (run) => run(statement.text, params)));
+  async transfer(before: string, next: Acquisition): Promise<bigint | undefined> {
+    const { replace } = this.#dialect.statements;
+    const params = parameters(replace, { ...hashedAcquisition(next, this.#codec), before, holders: null, tokens: 1 });
+    return this.#dialect.readFence(await this.#writeRow(next.key, 'release', (run) => run(replace.text, params)));
+  }
+
+  async join(key: string, joiners: readonly Joiner[]): Promise<Grant | undefined> {
+    const codec = this.#codec;
+    const join = {
+      id: keyHash(key),
+      key: codec.encode(readableKey(key)),
+      label: codec.encode(readableKey(joiners[0]?.label ?? '')),
+      joiners: joiners.map((joiner) => ({
+        ...joiner,
+        limit: storedLimit(joiner.limit),
+        // MySQL cannot parse half of a surrogate pair.
+        label: codec.encodeJson(JSON.stringify(joiner.label.toWellFormed())),
+      })),
+    };
+    // Room is kept for the joiners, so this must not wait behind a backlog.
+    const grant = await this.#writeRow(key, 'release', async (run): Promise<Grant | undefined> => {
+      const start = performance.now();
+      const fence = await this.#opened.holders.join(run, join);
+      return fence === undefined ? undefined : { granted: true, start, fence };
+    });
+    const served = joiners.filter(({ hasTicket }) => hasTicket).map(({ owner }) => owner);
+    if (grant && served.length > 0 && !this.#dialect.statements.acquireDequeues)
+      await this.dequeue(key, served, 'release');
+    return grant;
+  }
+
+  async update(key: string, updates: readonly HolderUpdate[], priority: Priority): Promise<ReadonlySet<string>> {
+    const send: RunSql = (text, params) => this.#writeRow(key, priority, (run) => run(text, params));
+    return new Set(await this.#opened.holders.update(send, keyHash(key), updates));
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
@@ -270,9 +298,10 @@ export class ServerTable implements LockTable {
   }
 
   async #open(): Promise<Opened> {
-    const dialect = this.options.dialectOf(await this.#runner.setUp());
+    const names = await this.#runner.setUp();
+    const [dialect, holders] = [this.options.dialectOf(names), this.options.holdersOf(names)];
     await this.#runner.use({ priority: 'call' }, (run) => probeStatements(run, dialect));
-    return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
+    return { dialect, holders, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
   /** Runs a statement that may wait for the row of a key. */

@@ -65,6 +65,7 @@ export class SqlStore implements LockStore {
     const warn = (warning: string): void => this.onWarning?.(warning);
     table.onWarning = warn;
     if (waiters.listener) waiters.listener.onWarning = warn;
+    waiters.onTurn = (owner) => this.#shared.giveTurn(owner);
     this.#sweeper = new Sweeper(() => table.sweep(), warn);
   }
 
@@ -97,9 +98,8 @@ export class SqlStore implements LockStore {
 
   async abandon(key: string, owner: string): Promise<void> {
     this.#holds.delete(owner);
-    this.#shared.forget(key, owner);
     await this.table.abandon(key, owner);
-    if (this.#shares) await this.#shared.release(key, owner);
+    if (this.#shares) await this.#shared.abandon(key, owner);
   }
 
   renew(requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
@@ -121,7 +121,7 @@ export class SqlStore implements LockStore {
     const { key, owner, ttl } = next;
     const start = performance.now();
     this.#holds.delete(from);
-    const fence = await this.table.replace({ before: from, next, tokens: 1 }, 'release');
+    const fence = await this.table.transfer(from, next);
     return fence === undefined
       ? undefined
       : new LeaseHold(key, owner, fence, leaseDeadline(start, ttl), this.#releaser);
@@ -176,7 +176,7 @@ export class SqlStore implements LockStore {
   }
 
   /**
-   * Waits for a shared lock or a permit. A batch of this process can wake it, to admit it together with other waiters.
+   * Waits for a shared lock or a permit. The poll of another waiter in this process can also wake it.
    */
   async #waitShared(request: AcquireRequest, refused: Refused): Promise<AcquireResult> {
     const wakeSignal = new WakeSignal();

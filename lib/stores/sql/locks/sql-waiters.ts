@@ -31,12 +31,15 @@ export interface PollPace {
 export interface SqlWaiters extends Waiters {
   readonly pace: PollPace;
   readonly listener?: SqlListener | undefined;
+  /** Set by the store. Called with an owner that the server has named as next in its queue. */
+  onTurn?: ((owner: string) => void) | undefined;
   /** Ends every wait with `reason`. */
   close(reason: unknown): void;
 }
 
 /** The waiters of a PostgreSQL or MySQL table, woken by notifications if available. */
 export class ServerWaiters implements SqlWaiters {
+  onTurn: ((owner: string) => void) | undefined;
   readonly #wakeSignals = new Map<string, WakeSignal>();
 
   constructor(
@@ -44,7 +47,11 @@ export class ServerWaiters implements SqlWaiters {
     private readonly settings: ServerPace,
     readonly listener?: SqlListener,
   ) {
-    if (listener) listener.onNotification = (owner) => this.#wakeSignals.get(owner)?.notify();
+    if (listener === undefined) return;
+    listener.onNotification = (owner) => {
+      this.onTurn?.(owner);
+      this.#wakeSignals.get(owner)?.notify();
+    };
   }
 
   get pace(): PollPace {

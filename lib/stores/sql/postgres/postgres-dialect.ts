@@ -5,6 +5,7 @@ import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { isRowError } from './postgres-errors.js';
+import { dequeueStatement } from './postgres-holders.js';
 
 /** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
 const BATCH_LOCK_TIMEOUT = '20ms';
@@ -159,13 +160,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
     FROM unnest(@owners::text[], @limits::bigint[]) WITH ORDINALITY AS given (owner, holder_limit, ordinal) ORDER BY ordinal
     ON CONFLICT (owner) DO UPDATE SET expires_at = excluded.expires_at`);
 
-  const dequeue = sql(`
-    WITH gone AS (DELETE FROM ${waiter} WHERE owner = ANY(@owners::text[]))
-    SELECT pg_notify('${channel}', head.owner)::text FROM (
-      SELECT queued.owner FROM ${waiter} AS queued
-      WHERE queued.id = @id AND queued.expires_at > ${NOW} AND queued.owner <> ALL(@owners::text[])
-      ORDER BY queued.ticket LIMIT 1
-    ) AS head`);
+  const dequeue = dequeueStatement(names, channel);
 
   return {
     acquire: sql(acquire('queued.owner <> @owner')),

@@ -1,8 +1,27 @@
 import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
 import type { LockTables } from '../../../sql/table-names.js';
+import { holdersIn } from '../../common/holder-limit.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
-import { holderOf, inspectShared } from '../locks/holder-list.js';
-import type { Acquisition, AttemptResult, KeyRow, KeySnapshot, Renewals, Swap, Ticket } from '../locks/lock-table.js';
+import {
+  formatHolders,
+  holderOf,
+  inspectShared,
+  liveHolders,
+  newVersion,
+  storedLimit,
+  type Holder,
+} from '../locks/holder-list.js';
+import type {
+  Acquisition,
+  AttemptResult,
+  Grant,
+  HolderUpdate,
+  Joiner,
+  KeyRow,
+  KeySnapshot,
+  Renewals,
+  Ticket,
+} from '../locks/lock-table.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import { hostClock } from './host-clock.js';
 import { prepareAll, type Transaction } from './sqlite-connection.js';
@@ -89,7 +108,7 @@ export class SqliteTable {
     this.transaction(() => {
       const now = this.#now();
       for (const { owner, limit } of tickets) {
-        this.#statements.enqueue.run({ key, owner, limit: limit === Infinity ? 0 : limit, life, now });
+        this.#statements.enqueue.run({ key, owner, limit: storedLimit(limit), life, now });
       }
     });
   }
@@ -100,14 +119,51 @@ export class SqliteTable {
     });
   }
 
-  replace({ before, next: { key, owner, label, ttl }, holders, tokens }: Swap): bigint | undefined {
+  transfer(before: string, { key, owner, label, ttl }: Acquisition): bigint | undefined {
     return this.transaction(() => {
       const now = this.#now();
       const seen = this.#statements.readState.get({ key, now }) as StateRow;
-      if ((seen.owner ?? undefined) !== before) return undefined;
-      const [{ last }] = this.#statements.nextFence.all({ now, tokens }) as [{ last: number }];
-      this.#statements.grant.run({ key, owner, label, holders: holders ?? null, fence: last, ttl, now });
+      if (seen.owner !== before) return undefined;
+      const [{ last }] = this.#statements.nextFence.all({ now, tokens: 1 }) as [{ last: number }];
+      this.#statements.grant.run({ key, owner, label, holders: null, fence: last, ttl, now });
       return BigInt(last);
+    });
+  }
+
+  join(key: string, joiners: readonly Joiner[]): Grant | undefined {
+    const start = performance.now();
+    return this.transaction(() => {
+      const { readState, nextFence, dequeue } = this.#statements;
+      const now = this.#now();
+      const seen = readState.get({ key, now }) as StateRow;
+      if (seen.owner !== null && seen.holders === null) return undefined;
+      const byOwner = new Map(liveHolders(keyRowOf(seen, now)).map((holder) => [holder.owner, holder]));
+      for (const { owner, limit, label, ttl } of joiners)
+        byOwner.set(owner, { owner, limit, label, since: now, until: now + ttl });
+      const holders = [...byOwner.values()];
+      if (holdersIn(holders.map(({ limit }) => limit)) < holders.length) return undefined;
+      const [{ last }] = nextFence.all({ now, tokens: joiners.length }) as [{ last: number }];
+      this.#writeHolders(key, holders, last, now);
+      for (const { owner, hasTicket } of joiners) if (hasTicket) dequeue.run({ owner });
+      return { granted: true, start, fence: BigInt(last - joiners.length + 1) };
+    });
+  }
+
+  update(key: string, updates: readonly HolderUpdate[]): ReadonlySet<string> {
+    return this.transaction(() => {
+      const now = this.#now();
+      const seen = this.#statements.readState.get({ key, now }) as StateRow;
+      const byOwner = new Map(liveHolders(keyRowOf(seen, now)).map((holder) => [holder.owner, holder]));
+      const found = new Set<string>();
+      for (const { owner, ttl } of updates) {
+        const holder = byOwner.get(owner);
+        if (holder === undefined) continue;
+        found.add(owner);
+        if (ttl === undefined) byOwner.delete(owner);
+        else byOwner.set(owner, { ...holder, until: now + ttl });
+      }
+      if (found.size > 0) this.#writeHolders(key, [...byOwner.values()], seen.fence, now);
+      return found;
     });
   }
 
@@ -170,6 +226,17 @@ export class SqliteTable {
       const tickets = sweepTickets.run({ limit: SWEEP_LIMIT, now });
       return hasLockBacklog(Number(locks.changes), Number(tickets.changes));
     });
+  }
+
+  #writeHolders(key: string, holders: readonly Holder[], fence: number, now: number): void {
+    const [oldest] = holders;
+    if (oldest === undefined) {
+      this.#statements.forceRelease.run({ key, now });
+      return;
+    }
+    const ttl = Math.max(...holders.map(({ until }) => until)) - now;
+    const owner = newVersion();
+    this.#statements.grant.run({ key, owner, label: oldest.label, holders: formatHolders(holders), fence, ttl, now });
   }
 }
 

@@ -1,0 +1,152 @@
+import { LockStoreError } from '../../../core/errors/index.js';
+import {
+  CLOCK,
+  EPOCH,
+  MEDIUMTEXT_BYTES,
+  milliseconds,
+  NOW,
+  ON_PRIMARY,
+  text,
+  TOKEN_ROWS,
+} from '../../../sql/mysql-fragments.js';
+import type { LockTables } from '../../../sql/table-names.js';
+import { ENTRY_START, newVersion } from '../locks/holder-list.js';
+import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
+import type { HolderUpdate } from '../locks/lock-table.js';
+import { parameters, statement, type RunSql, type SqlResult } from '../statement.js';
+
+/** An update reports each of its owners in one bit of the insert id, which mysql2 reads as a number. */
+const MAX_UPDATES = 50;
+/** The insert id of a join whose list would be too long. No token is that small. */
+const TOO_LONG = 1n;
+/** The margin is for the spaces that MySQL adds to an entry when it rewrites the list. */
+const MAX_BYTES = `LEAST(@@max_allowed_packet, ${MEDIUMTEXT_BYTES}) - 65536`;
+
+// GROUP_CONCAT() cuts its result at 1 kB by default. Each server ignores the comment for the other.
+const withLongLists = (verb: string): string =>
+  `/*M! SET STATEMENT group_concat_max_len = ${MEDIUMTEXT_BYTES} FOR */ ${verb} ` +
+  `/*+ SET_VAR(group_concat_max_len = ${MEDIUMTEXT_BYTES}) */`;
+
+const NOW_MS = `(${CLOCK} DIV 1000)`;
+const timeOf = (ms: string): string => `${EPOCH} + INTERVAL ${ms} * 1000 MICROSECOND`;
+
+// The fields of an entry, as `liveHolders()` reads them. An exclusive lock is one entry that is not understood.
+const LIST = `IF(holders LIKE '[_%]' AND JSON_VALID(holders), ${text('holders')}, '[0]')`;
+// Before 10.6.9, MariaDB yields NULL for an array.
+const ENTRY = text(`COALESCE(listed.entry, JSON_EXTRACT(${LIST}, CONCAT('$[', listed.place - 1, ']')))`);
+const KNOWN = `(${ENTRY} REGEXP '${ENTRY_START}' AND JSON_LENGTH(${ENTRY}) = 5)`;
+const field = (index: number): string => `CAST(JSON_EXTRACT(${ENTRY}, '$[${index}]') AS DECIMAL(30))`;
+const OWNER = `IF(${KNOWN}, SUBSTRING_INDEX(SUBSTRING_INDEX(${ENTRY}, '"', 2), '"', -1), '')`;
+const LIMIT = `IF(${KNOWN}, ${field(1)}, 1)`;
+const UNTIL = `IF(${KNOWN}, ${field(3)}, ${milliseconds(EPOCH, 'expires_at')})`;
+const UNEXPIRED_ENTRIES = `
+  FROM JSON_TABLE(${LIST}, '$[*]' COLUMNS (place FOR ORDINALITY, entry JSON PATH '$')) AS listed
+  WHERE IF(${KNOWN}, ${field(3)} > ${NOW_MS}, TRUE)`;
+const LIVE_ENTRIES = `${UNEXPIRED_ENTRIES} AND expires_at > ${NOW}`;
+const listOf = (entry: string): string => `GROUP_CONCAT(${entry} ORDER BY listed.place SEPARATOR ',')`;
+
+/**
+ * Edits the holders of a key on MySQL and MariaDB. No assignment depends on an earlier one of its row, so the
+ * statements mean the same in MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
+ */
+export class MysqlHolders implements HolderDialect {
+  constructor(private readonly names: LockTables) {}
+
+  /**
+   * Writes three rows for the same key, in the manner of an exclusive acquisition. The first locks the row, raises the
+   * counter to the clock, and assigns the new version if the joiners fit. The second then adds them, and takes the
+   * first token. The third raises the counter past the other tokens, which MySQL forbids in the row that generates one.
+   */
+  async join(run: RunSql, { joiners, ...row }: HashedJoin): Promise<bigint | undefined> {
+    const limits = joiners.map(({ limit }) => limit);
+    const values = {
+      ...row,
+      version: newVersion(),
+      count: joiners.length,
+      smallest: limits.reduce((one, other) => Math.min(one, other)),
+      ttl: joiners.reduce((longest, { ttl }) => Math.max(longest, Math.ceil(ttl)), 0),
+      owners: joiners.map(({ owner }) => owner).join(),
+      entries: JSON.stringify(
+        joiners.map(({ owner, limit, ttl, label }) => [`["${owner}",${limit},`, Math.ceil(ttl), label]),
+      ),
+    };
+    const others = `${LIVE_ENTRIES} AND FIND_IN_SET(${OWNER}, ${text('@owners')}) = 0`;
+    // A limit of 0 is unlimited, and as a minimum it keeps readers and permits apart.
+    const fits = `(SELECT COUNT(*) = 0 OR MAX(${LIMIT}) + @smallest = 0
+      OR COUNT(*) + @count <= LEAST(MIN(${LIMIT}), @smallest) ${others})`;
+    const isTooLong = `expires_at > ${NOW} AND COALESCE(LENGTH(holders), 0) + @bytes > ${MAX_BYTES}`;
+    const [isFirstRow, isSecondRow] = ['VALUES(owner) = @version', `VALUES(expires_at) > ${EPOCH}`];
+    const wins = `${isSecondRow} AND owner = @version`;
+    const added = `(
+      SELECT GROUP_CONCAT(head, ${NOW_MS}, ',', ${NOW_MS} + ttl, ',', label_json, ']' ORDER BY place SEPARATOR ',')
+      FROM JSON_TABLE(${text('@entries')}, '$[*]' COLUMNS (
+        place FOR ORDINALITY, head TEXT CHARACTER SET utf8mb4 PATH '$[0]', ttl BIGINT PATH '$[1]',
+        label_json LONGTEXT CHARACTER SET utf8mb4 PATH '$[2]'
+      )) AS given
+    )`;
+    const bytes = Buffer.byteLength(values.entries) + 32 * joiners.length;
+    const { insertId = 0n } = await send(
+      run,
+      `${withLongLists('INSERT')} INTO ${this.names.lock}
+        (id, fence, lock_key, label, holders, owner, acquired_at, expires_at) VALUES
+        (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, @version, ${NOW}, ${EPOCH}),
+        (@id, ${TOKEN_ROWS.next}, '', LEFT(${text('@label')}, 255), ${added}, '', ${NOW}, ${timeOf(`(${NOW_MS} + @ttl)`)}),
+        (@id, ${TOKEN_ROWS.floor}, '', '', NULL, '', ${NOW}, ${EPOCH})
+      ON DUPLICATE KEY UPDATE
+        fence = GREATEST(fence, CASE
+          WHEN ${isFirstRow} THEN IF(holders IS NULL AND expires_at > ${NOW}, 0, VALUES(fence))
+          WHEN ${isSecondRow} THEN LAST_INSERT_ID(IF(owner = @version, VALUES(fence), ${isTooLong}))
+          ELSE IF(owner = @version, fence + @count - 1, 0) END),
+        owner = IF(${isFirstRow} AND NOT (${isTooLong}) AND ${fits}, @version, owner),
+        label = IF(${wins}, VALUES(label), label),
+        acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
+        holders = IF(${wins}, CONCAT('[', CONCAT_WS(',', (SELECT ${listOf(ENTRY)} ${others}), ${text('VALUES(holders)')}), ']'), holders),
+        expires_at = IF(${wins}, GREATEST(expires_at, VALUES(expires_at)), expires_at)`,
+      { ...values, bytes },
+    );
+    if (insertId === TOO_LONG)
+      throw new LockStoreError(`"${row.key}" has too many holders: their list would be too long`);
+    return insertId === 0n ? undefined : insertId;
+  }
+
+  async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]> {
+    const holders: string[] = [];
+    for (let from = 0; from < updates.length; from += MAX_UPDATES)
+      holders.push(...(await this.#update(run, id, updates.slice(from, from + MAX_UPDATES))));
+    return holders;
+  }
+
+  /** Bit n of the insert id is set if the nth owner was a holder, and bit 0 if there are other holders. */
+  async #update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]> {
+    const { lock } = this.names;
+    const row = { id, version: newVersion() };
+    const place = `FIND_IN_SET(${OWNER}, ${text('@owners')})`;
+    // NULL for a release.
+    const renewed = `${NOW_MS} + CASE ${place} ${updates
+      .map(({ ttl }, index) => `WHEN ${index + 1} THEN ${ttl === undefined ? 'NULL' : Math.ceil(ttl)}`)
+      .join(' ')} END`;
+    const entry = `CASE WHEN ${place} = 0 THEN ${ENTRY}
+      WHEN ${renewed} IS NOT NULL THEN ${text(`JSON_REPLACE(${ENTRY}, '$[3]', ${renewed})`)} END`;
+    const { changes, insertId = 0n } = await send(
+      run,
+      `${withLongLists('UPDATE')} ${lock} SET owner = @version,
+        expires_at = ${timeOf(`(SELECT COALESCE(MAX(IF(${place} = 0, ${UNTIL}, ${renewed})), 0) ${LIVE_ENTRIES})`)},
+        holders = (SELECT CONCAT('[', ${listOf(entry)}, ']') ${UNEXPIRED_ENTRIES})
+      WHERE ${ON_PRIMARY} AND id = @id AND LAST_INSERT_ID((SELECT BIT_OR(1 << ${place}) ${LIVE_ENTRIES})) > 1`,
+      { ...row, owners: updates.map(({ owner }) => owner).join() },
+    );
+    if (changes === 0) return [];
+    const found = updates.filter((_, index) => (insertId >> BigInt(index + 1)) % 2n === 1n);
+    // The key is free by now. This only spares the sweep.
+    if (insertId % 2n === 0n && found.every(({ ttl }) => ttl === undefined))
+      await send(run, `DELETE FROM ${lock} WHERE id = @id AND owner = @version AND expires_at <= ${NOW}`, row).catch(
+        () => undefined,
+      );
+    return found.map(({ owner }) => owner);
+  }
+}
+
+function send(run: RunSql, source: string, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
+  const prepared = statement('question', source);
+  return run(prepared.text, parameters(prepared, values));
+}
