@@ -4,6 +4,9 @@
 // time, which is safe: it neither takes over a lease early nor extends one.
 export const NOW = 'UTC_TIMESTAMP(6)';
 
+/** Returns an SQL expression for the current time plus `milliseconds`. */
+export const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
+
 const MICROSECONDS = (from: string, to: string): string => `TIMESTAMPDIFF(MICROSECOND, ${from}, ${to})`;
 /**
  * Returns an SQL expression for the whole milliseconds between two times. `/` would yield a DECIMAL, which arrives as a

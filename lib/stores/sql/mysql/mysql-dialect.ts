@@ -3,6 +3,7 @@ import {
   CLOCK,
   deleteUnlocked,
   EPOCH,
+  later,
   MEDIUMTEXT_BYTES,
   milliseconds,
   NOW,
@@ -18,13 +19,10 @@ import { groupBy } from '../../../utils/in-chunks.js';
 import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
-
-/** Returns an SQL expression for the current time plus `milliseconds`. */
-const later = (milliseconds: string): string => `${NOW} + INTERVAL ${milliseconds} * 1000 MICROSECOND`;
+import { LABEL, leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
 
 const sql = (source: string): Statement => statement('question', source);
 
-const LABEL = `LEFT(${text('@label')}, 255)`;
 const HOLDER = `held.owner, ${bytes('held.label')} AS label, ${bytes('held.holders')} AS holders`;
 
 interface Batch {
@@ -218,33 +216,8 @@ function lockStatements(tables: LockTables): LockStatements {
  * Builds the statement that inserts the row, or takes over an expired one, if `inTurn` is true. The insert id is the
  * fencing token, or 0 if refused. An owner that already holds the live row gets its token again, regardless of the
  * queue.
- *
- * The statement writes two rows for the same key. The first is an expired placeholder: it locks the key's row, and
- * raises the counter to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the
- * key is locked, and an acquisition that waits for a locked row holds nothing that other keys need. If the key is free
- * but has waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps
- * back cannot turn it into a lease.
- *
- * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
- * condition has the same value either way, because `expires_at` is assigned last.
  */
 function acquire({ lock }: LockTables, inTurn: string, holders = 'NULL'): Statement {
-  const expired = `expires_at <= ${NOW}`;
-  const isLease = `VALUES(expires_at) > ${NOW}`;
-  const wins = `${isLease} AND IF(${expired}, VALUES(owner) <> '', owner = @owner)`;
-  return sql(`
-    INSERT INTO ${lock} (id, fence, lock_key, label, holders, owner, acquired_at, expires_at) VALUES
-      (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, '', ${NOW}, ${EPOCH}),
-      (@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${holders}, IF(${inTurn}, @owner, ''), ${NOW}, ${later('@ttl')})
-    ON DUPLICATE KEY UPDATE
-      fence = GREATEST(fence, IF(
-        ${isLease},
-        LAST_INSERT_ID(IF(${wins}, IF(${expired}, VALUES(fence), fence), 0)),
-        IF(${expired}, VALUES(fence), 0)
-      )),
-      acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
-      label = IF(${wins}, VALUES(label), label),
-      holders = IF(${wins}, VALUES(holders), holders),
-      owner = IF(${wins}, @owner, owner),
-      expires_at = IF(${wins}, VALUES(expires_at), expires_at)`);
+  const rows = [placeholderRow(`IF(${ON_PRIMARY}, @id, NULL)`), leaseRow(`IF(${inTurn}, @owner, '')`, holders)];
+  return sql(upsert(lock, rows, '@owner'));
 }
