@@ -7,6 +7,7 @@ import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
+import { batchCases, lockedRowCases, newKeys, releaseAll, takeAll } from './batch-cases.js';
 import { HOUR, untilQueued } from './sql-fixture.js';
 
 const backend = await PostgresBackend.start();
@@ -28,18 +29,6 @@ async function open(options: Partial<PostgresStoreOptions> = {}): Promise<LockSt
   return store;
 }
 
-function newKeys(length: number): string[] {
-  return Array.from({ length }, () => `key-${(count += 1)}`);
-}
-
-function takeAll(store: LockStore, keys: readonly string[]): Promise<StoreHold[]> {
-  return Promise.all(keys.map((key) => take(store, key, { ttl: HOUR })));
-}
-
-function releaseAll(holds: readonly StoreHold[]): Promise<boolean[]> {
-  return Promise.all(holds.map((hold) => hold.release()));
-}
-
 /** Runs a statement about a key in a transaction that stays open. Returns a function that rolls it back. */
 async function block(text: string, key: string): Promise<() => Promise<unknown>> {
   const client = new pg.Client({ connectionString: backend.directUrl });
@@ -52,6 +41,19 @@ async function block(text: string, key: string): Promise<() => Promise<unknown>>
 
 const LOCK_ROW = 'SELECT FROM distributed_lock WHERE id = $1 FOR UPDATE';
 const INSERT_ROW = "INSERT INTO distributed_lock VALUES ($1, '', '', '', NULL, now(), now())";
+
+const expire = (key: string) => backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [key]);
+
+batchCases({
+  open,
+  expire,
+  enqueue: (key) =>
+    backend.query("INSERT INTO distributed_lock_waiter (id, owner, expires_at) VALUES ($1, $2, 'infinity')", [
+      keyHash(key),
+      newOwner(),
+    ]),
+});
+lockedRowCases({ open, expire, lockRow: (key) => block(LOCK_ROW, key), insertRow: (key) => block(INSERT_ROW, key) });
 
 it('batches the acquisitions of one event loop turn, and also the releases', async () => {
   const store = await open();
@@ -68,43 +70,12 @@ it('batches the acquisitions of one event loop turn, and also the releases', asy
   expect(await store.inspect(holds[63]!.key)).toBeUndefined();
 });
 
-it('gives each key of a batch its own token, above all earlier ones', async () => {
-  const store = await open();
-  const keys = newKeys(20);
-  const first = await takeAll(store, keys);
-  await releaseAll(first);
-  const second = await takeAll(store, keys);
-
-  expect(new Set([...first, ...second].map(({ fence }) => fence)).size).toBe(40);
-  expect(second.every(({ fence }) => first.every((earlier) => fence! > earlier.fence!))).toBe(true);
-});
-
-it('decides each acquisition of a batch as if it came alone', async () => {
-  const store = await open();
-  const [ahead, held, own, expired, queued, twice] = newKeys(6) as [string, string, string, string, string, string];
-  const [, mine] = await takeAll(store, [held, own, expired]);
-  await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [expired]);
-  await backend.query("INSERT INTO distributed_lock_waiter (id, owner, expires_at) VALUES ($1, $2, 'infinity')", [
-    keyHash(queued),
-    newOwner(),
-  ]);
-
-  const requests = [ahead, held, own, expired, queued, twice, twice].map((key) =>
-    request(key, { ttl: HOUR, ...(key === own && { owner: mine!.owner }) }),
-  );
-  const results = await Promise.all(requests.map((each) => store.acquire(each)));
-
-  const acquired = results.map((result) => result.acquired);
-  expect(acquired.slice(0, 5)).toEqual([true, false, true, true, false]);
-  expect(acquired.slice(5).sort()).toEqual([false, true]);
-});
-
 it('decides each release of a batch as if it came alone, and wakes the waiters', async () => {
   const store = await open();
   const other = await open({ pollInterval: '10s' });
   const holds = await takeAll(store, newKeys(4));
   const [, expired, stolen, awaited] = holds.map(({ key }) => key) as [string, string, string, string];
-  await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [expired]);
+  await expire(expired);
   await store.forceRelease(stolen);
   const successor = await take(other, stolen, { ttl: HOUR });
   const listener = new pg.Client({ connectionString: backend.directUrl });
@@ -125,26 +96,6 @@ it('decides each release of a batch as if it came alone, and wakes the waiters',
   expect(await store.inspect(stolen)).toMatchObject({ owner: successor.owner });
 });
 
-it.each([
-  ['an uncommitted insert', INSERT_ROW],
-  ['a lock on its expired row', LOCK_ROW],
-])('grants the other keys of a batch while one is blocked by %s', async (_, statement) => {
-  const store = await open();
-  const [blocked, ...keys] = newKeys(60) as [string, ...string[]];
-  if (statement === LOCK_ROW) {
-    await take(store, blocked, { ttl: HOUR });
-    await backend.query('UPDATE distributed_lock SET expires_at = now() WHERE key = $1', [blocked]);
-  }
-  const rollBack = await block(statement, blocked);
-
-  const before = takeAll(store, keys.slice(0, 30));
-  const late = take(store, blocked);
-  await Promise.all([before, takeAll(store, keys.slice(30))]);
-
-  await rollBack();
-  expect(await late).toMatchObject({ key: blocked });
-});
-
 it('cleans up after failed calls without waiting for the blocked row of their key', async () => {
   const store = await open();
   const [blocked] = newKeys(1) as [string];
@@ -155,19 +106,6 @@ it('cleans up after failed calls without waiting for the blocked row of their ke
 
   await expect(store.abandon(failed.key, failed.owner)).resolves.toBeUndefined();
   await rollBack();
-});
-
-it('releases the other keys of a batch while one row is locked', async () => {
-  const store = await open();
-  const [blocked, ...holds] = (await takeAll(store, newKeys(20))) as [StoreHold, ...StoreHold[]];
-  const rollBack = await block(LOCK_ROW, blocked.key);
-
-  const others = releaseAll(holds);
-  const late = blocked.release();
-  expect(await others).toEqual(holds.map(() => true));
-
-  await rollBack();
-  expect(await late).toBe(true);
 });
 
 describe('a row that changes hands after a statement has read it', () => {
@@ -255,27 +193,6 @@ it('takes rows in one order, whatever the order of the calls', async () => {
   expect(await ids('position')).toEqual(await ids('id'));
 });
 
-it('grants each key once when batches, renewals and releases of several stores overlap', async () => {
-  const stores = [await open(), await open(), await open()];
-  const keys = newKeys(40);
-  const held = new Set<string>();
-
-  await Promise.all(
-    stores.map(async (store, index) => {
-      const ordered = index % 2 === 0 ? keys : [...keys].reverse();
-      for (let round = 0; round < 10; round += 1) {
-        const results = await Promise.all(ordered.map((key) => store.acquire(request(key, { ttl: HOUR }))));
-        const holds = results.flatMap((result) => (result.acquired ? [result.hold] : []));
-        expect(holds.filter(({ key }) => held.has(key))).toEqual([]);
-        for (const { key } of holds) held.add(key);
-        expect(await store.renew!(holds.map((hold) => ({ hold, ttl: HOUR })))).not.toContain('lost');
-        for (const { key } of holds) held.delete(key);
-        expect(await releaseAll(holds)).not.toContain(false);
-      }
-    }),
-  );
-});
-
 it('finds the grants of a batch whose reply was lost, or abandons them', async () => {
   const store = await open();
   const requests = newKeys(10).map((key) => request(key, { ttl: HOUR }));
@@ -291,19 +208,6 @@ it('finds the grants of a batch whose reply was lost, or abandons them', async (
   expect(await store.acquire(retried)).toMatchObject({ acquired: true });
   await store.abandon(abandoned.key, abandoned.owner);
   expect(await store.inspect(abandoned.key)).toBeUndefined();
-});
-
-it('drops an acquisition whose caller goes while it waits for its batch', async () => {
-  const store = await open();
-  const caller = new AbortController();
-  const last = request(newKeys(1)[0]!, { ttl: HOUR, signal: caller.signal });
-
-  const [others, dropped] = [takeAll(store, newKeys(3)), store.acquire(last)];
-  caller.abort();
-
-  await expect(dropped).rejects.toMatchObject({ unsent: true });
-  expect(await others).toHaveLength(3);
-  expect(await store.inspect(last.key)).toBeUndefined();
 });
 
 it('serves 2,000 keys at once over one connection with a round trip of 20 ms', async () => {

@@ -18,7 +18,13 @@ import {
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite-errors.js';
 import type { SqliteSettings } from './sqlite-options.js';
 
-/** Runs its callback in a transaction, and rolls back if the callback throws. */
+/** Limits how long one transaction keeps other processes from writing: to a millisecond or two. */
+const MAX_BATCH_SIZE = 128;
+
+/**
+ * Runs its callback in a transaction, and rolls back if the callback throws. A nested call joins the open transaction,
+ * so its error must not be caught within that one.
+ */
 export type Transaction = <T>(work: () => T) => T;
 
 /** The class with the operations of a store. It is instantiated for each new connection, within a transaction. */
@@ -30,6 +36,13 @@ interface Connected<Table> {
   /** The identity of the file when it was opened. */
   readonly file: string | undefined;
   readonly table: Table;
+  readonly transaction: Transaction;
+}
+
+/** Operations that share a transaction. */
+interface Batch<Table> {
+  readonly operations: ((table: Table) => unknown)[];
+  readonly results: Promise<unknown[]>;
 }
 
 /**
@@ -44,6 +57,8 @@ export class SqliteConnection<Table> {
   });
   #connected: Connected<Table> | undefined;
   #reconnecting: Promise<void> | undefined;
+  /** The batch that has not started yet. */
+  #batch: Batch<Table> | undefined;
 
   constructor(
     private readonly settings: SqliteSettings,
@@ -62,14 +77,19 @@ export class SqliteConnection<Table> {
   }
 
   /** Runs one operation, and retries while the database is busy, up to the command timeout. */
-  async run<T>(work: (table: Table) => T): Promise<T> {
-    try {
-      return await this.#run(work);
-    } catch (error) {
-      if (!isLockError(error, LockErrorCode.Store) || faultOf(error.cause) === undefined) throw error;
-      // A new connection restores the tables, or explains why it cannot.
-      return this.#run(work);
-    }
+  run<T>(work: (table: Table) => T): Promise<T> {
+    return this.#runOrRestore(({ table }) => work(table));
+  }
+
+  /**
+   * Like {@link run}, but shares one transaction with the writes that are requested before the next microtask. A commit
+   * costs more than the statements of a lock. SQLite locks the whole file, so no key can hold up the others.
+   */
+  write<T>(work: (table: Table) => T): Promise<T> {
+    const { operations, results } = (this.#batch ??= this.#openBatch());
+    const index = operations.push(work) - 1;
+    if (operations.length === MAX_BATCH_SIZE) this.#batch = undefined;
+    return results.then((values) => values[index] as T);
   }
 
   /**
@@ -94,7 +114,32 @@ export class SqliteConnection<Table> {
     return Driver;
   }
 
-  async #run<T>(work: (table: Table) => T): Promise<T> {
+  #openBatch(): Batch<Table> {
+    const operations: Batch<Table>['operations'] = [];
+    const close = (): void => {
+      if (this.#batch?.operations === operations) this.#batch = undefined;
+    };
+    const results = this.#runOrRestore(({ table, transaction }) => {
+      close();
+      const runAll = (): unknown[] => operations.map((work) => work(table));
+      return operations.length === 1 ? runAll() : transaction(runAll);
+    });
+    // Without a connection, the batch fails before it starts.
+    results.catch(close);
+    return { operations, results };
+  }
+
+  async #runOrRestore<T>(work: (connected: Connected<Table>) => T): Promise<T> {
+    try {
+      return await this.#run(work);
+    } catch (error) {
+      if (!isLockError(error, LockErrorCode.Store) || faultOf(error.cause) === undefined) throw error;
+      // A new connection restores the tables, or explains why it cannot.
+      return this.#run(work);
+    }
+  }
+
+  async #run<T>(work: (connected: Connected<Table>) => T): Promise<T> {
     const { filename, commandTimeout } = this.settings;
     try {
       await this.#ensureConnected();
@@ -104,7 +149,7 @@ export class SqliteConnection<Table> {
         // The connection may have been closed between retries.
         if (this.#connected === undefined)
           throw new LockStoreError('The SQLite lock store was closed during the operation');
-        return work(this.#connected.table);
+        return work(this.#connected);
       };
       return await retryWhileBusy(onTable, commandTimeout, filename);
     } catch (error) {
@@ -136,9 +181,10 @@ export class SqliteConnection<Table> {
       const checkpoints = await step(() =>
         hasWalResetBug(opened) ? new Checkpoints(opened, this.findWriteAheadLog(), connect) : undefined,
       );
-      const table = await step(() => this.#prepare(opened));
+      const transaction = await step(() => transactionsOf(opened));
+      const table = await step(() => this.#prepare(opened, transaction));
       this.#lifecycle.signal.throwIfAborted();
-      this.#connected = { database, checkpoints, file: identityOf(filename), table };
+      this.#connected = { database, checkpoints, file: identityOf(filename), table, transaction };
     } catch (error) {
       closeQuietly(database);
       throw toLockError(error, filename);
@@ -165,13 +211,12 @@ export class SqliteConnection<Table> {
     if (mode === 'wal') database.exec('PRAGMA synchronous = NORMAL');
   }
 
-  #prepare(database: SqliteDatabase): Table {
+  #prepare(database: SqliteDatabase, transaction: Transaction): Table {
     const { filename, tables, createTable } = this.settings;
     const set = { dialect: 'sqlite', feature: this.feature, tables } as const;
     const objects = sqliteDdl.objects(set);
     const user = { callSite: this.feature === 'locks' ? 'sqliteStore' : 'sqliteRecords', set };
     try {
-      const transaction = transactionsOf(database);
       const prepared = transaction(() => {
         const isRunning = this.#lifecycle.current !== undefined;
         const names =
@@ -221,8 +266,11 @@ function transactionsOf(database: SqliteDatabase): Transaction {
   const begin = database.prepare('BEGIN IMMEDIATE');
   const commit = database.prepare('COMMIT');
   const rollback = database.prepare('ROLLBACK');
+  let isOpen = false;
   return (work) => {
+    if (isOpen) return work();
     begin.run({});
+    isOpen = true;
     try {
       const result = work();
       commit.run({});
@@ -234,6 +282,8 @@ function transactionsOf(database: SqliteDatabase): Transaction {
         // Some errors roll back automatically. The original error is the one to report.
       }
       throw error;
+    } finally {
+      isOpen = false;
     }
   };
 }
