@@ -1,3 +1,4 @@
+import type { HandOffLimits } from '../holding/hand-off.js';
 import { limitOf } from '../lock-request.js';
 import type { Acquirer } from './acquirer.js';
 import type { LocalLeases } from './local-leases.js';
@@ -45,14 +46,15 @@ export class StoreRequests {
   readonly #requests: StoreRequest[] = [];
   #barrier: Waiter | undefined;
   /**
-   * The number of requests that a mode may have. It shrinks when one is blocked, and grows with each that the store
-   * grants at once, like the congestion window of TCP.
+   * The number of requests that a mode may have besides those in the store's queue. It closes when one is blocked, and
+   * grows with each that the store grants at once, like the congestion window of TCP.
    */
   #window = Infinity;
 
   constructor(
     private readonly waiters: WaitList,
     private readonly leases: LocalLeases,
+    private readonly handOff: HandOffLimits,
   ) {}
 
   get isEmpty(): boolean {
@@ -112,12 +114,12 @@ export class StoreRequests {
   mayQueue(request: StoreRequest): boolean {
     const { waiter } = request;
     if (waiter.isSingleAttempt) return false;
-    return waiter.isExclusive || this.#ofMode(waiter).indexOf(request) < MAX_QUEUED_REQUESTS;
+    return waiter.isExclusive || this.#ofMode(waiter).indexOf(request) < this.#maxQueued(waiter);
   }
 
-  /** Shrinks the window, because a request has been blocked. */
+  /** Closes the window, because a request has been blocked. */
   noteBlocked(): void {
-    this.#window = MAX_QUEUED_REQUESTS;
+    this.#window = 0;
   }
 
   /** Removes a request that the store has granted with `ttl`, and returns the waiter that gets its lease. */
@@ -171,9 +173,18 @@ export class StoreRequests {
     if (waiter.isExclusive) return requests === 0 && !hasExclusiveLease;
     // A single attempt would fail against that lease. The window does not apply to it, because it cannot wait.
     if (waiter.isSingleAttempt && hasExclusiveLease) return false;
-    if (!waiter.isSingleAttempt && requests >= this.#window) return false;
+    if (!waiter.isSingleAttempt && requests >= this.#maxQueued(waiter) + this.#window) return false;
     const limit = limitOf(waiter.request);
     return limit === Infinity || requests + this.leases.permitsOf(limit) < limit;
+  }
+
+  /**
+   * Only half of the waiters for a permit enter the store's queue. If all did, the process would get their permits
+   * together, and have no waiter left for a hand-off. Its callers would remain in step from then on.
+   */
+  #maxQueued({ request }: Waiter): number {
+    if (this.handOff.max === 0 || limitOf(request) === Infinity) return MAX_QUEUED_REQUESTS;
+    return Math.min(Math.ceil(this.waiters.length / 2), MAX_QUEUED_REQUESTS);
   }
 
   #add(request: StoreRequest): StoreRequest {
