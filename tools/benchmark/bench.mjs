@@ -183,6 +183,8 @@ function describeMachine() {
       '@verrou/core',
       'redlock',
       'murlock',
+      '@node-idempotency/nestjs',
+      '@node-idempotency/core',
       'pg',
       'mysql2',
       'mongodb',

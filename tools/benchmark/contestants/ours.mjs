@@ -22,7 +22,7 @@ const STORE_OPTIONS = {
  * @param build the folder of another commit's build; the default is the working tree
  * @param moduleOptions options that differ from the defaults
  */
-export async function lockModule(context, { store, build, moduleOptions }) {
+export async function nestModule(context, { store, build, moduleOptions }) {
   const { LockModule } = await importLibrary('', build);
   const { [`${store}Store`]: createStore } = await importLibrary(`/${store}`, build);
   return LockModule.forRoot({ store: createStore(STORE_OPTIONS[store](context)), ...moduleOptions });
@@ -37,11 +37,12 @@ export async function lockDecorator({ build }) {
 export default async function (context, contestant) {
   const { LockService } = await importLibrary('', contestant.build);
   class App {}
-  Module({ imports: [await lockModule(context, contestant)] })(App);
+  Module({ imports: [await nestModule(context, contestant)] })(App);
   const app = await NestFactory.createApplicationContext(App, { logger: ['error', 'warn'], abortOnError: false });
   const locks = app.get(LockService);
   return {
     withLock: (key, body, options) => (options ? locks.withLock(key, options, body) : locks.withLock(key, body)),
+    runJob: (key, options, body) => locks.runJob(key, options, body),
     isTimeout: (error) => error.code === 'LOCK_CONTENDED',
     close: () => app.close(),
   };

@@ -1,6 +1,8 @@
 import { request, startWorker, stopWorker } from '../support/worker.mjs';
 
 export const IN_FLIGHT = 64;
+/** The numbers of callers, by their label. */
+export const CONCURRENCY = { 'one caller': 1, [`${IN_FLIGHT} in flight`]: IN_FLIGHT };
 
 /**
  * The time of a call settles after about 25,000 calls, which are quickest to make concurrently. Code that runs once

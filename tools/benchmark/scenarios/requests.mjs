@@ -2,9 +2,9 @@ import autocannon from 'autocannon';
 import { request, startWorker, stopWorker } from '../support/worker.mjs';
 
 export const CONNECTIONS = 32;
-const REQUESTS_PER_TURN = 15 * CONNECTIONS;
-/** For each route. The routes share most of their code, whose CPU time settles after about 25,000 requests. */
-const WARM_UP = { passes: 7, requests: 2_000 };
+export const REQUESTS_PER_TURN = 15 * CONNECTIONS;
+/** For all routes together. They share most of their code, whose CPU time settles after about 25,000 requests. */
+export const WARM_UP_REQUESTS = 28_000;
 /** autocannon finishes only when it takes a sample, by default once a second. */
 const SAMPLE_INTERVAL_MS = 5;
 
@@ -22,16 +22,19 @@ export const requests = (routes) =>
     const worker = startWorker(new URL('requests.worker.mjs', import.meta.url));
     const url = await request(worker, 'listen', { contestant, context });
 
+    const send = (route, amount) => sendRequests(url, amount, () => ({ path: `/${route}/${(lastOrder += 1)}` }));
+
     async function turn(route) {
       const before = await request(worker, 'cpuTime');
-      await sendRequests(url, route, REQUESTS_PER_TURN);
+      await send(route, REQUESTS_PER_TURN);
       return { [route]: ((await request(worker, 'cpuTime')) - before) / REQUESTS_PER_TURN };
     }
 
     async function warmUp() {
       // The routes alternate, so that V8 compiles their shared code for all of them.
-      for (let pass = 0; pass < WARM_UP.passes; pass += 1) {
-        for (const route of routes) await sendRequests(url, route, WARM_UP.requests);
+      const amount = 2_000;
+      for (let sent = 0; sent < WARM_UP_REQUESTS; sent += amount * routes.length) {
+        for (const route of routes) await send(route, amount);
       }
     }
 
@@ -43,14 +46,15 @@ export const requests = (routes) =>
     };
   };
 
-async function sendRequests(url, route, amount) {
+/** @param nextRequest returns the `path` of a request, and whatever else differs from a plain GET */
+export async function sendRequests(url, amount, nextRequest) {
   const { non2xx, errors } = await autocannon({
     url,
     amount,
     connections: CONNECTIONS,
-    requests: [{ setupRequest: (template) => ({ ...template, path: `/${route}/${(lastOrder += 1)}` }) }],
+    requests: [{ setupRequest: (template) => ({ ...template, ...nextRequest() }) }],
     sampleInt: SAMPLE_INTERVAL_MS,
     skipAggregateResult: true,
   });
-  if (non2xx + errors > 0) throw new Error(`${non2xx + errors} requests to /${route} failed`);
+  if (non2xx + errors > 0) throw new Error(`${non2xx + errors} requests failed`);
 }

@@ -1,8 +1,12 @@
-// The application of requests.mjs. It uses Fastify, because the cost of Express would hide the differences.
-import { Controller, Dependencies, Get, Module, Param, UseInterceptors } from '@nestjs/common';
+// The application of requests.mjs and idempotent-requests.mjs. It uses Fastify, because the cost of Express would hide
+// the differences.
+import { Body, Controller, Dependencies, Get, Module, Param, Post, UseInterceptors } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { decorate } from '../support/decorate.mjs';
 import { serve } from '../support/worker.mjs';
+
+let orderCount = 0;
 
 class OrderService {
   async find(id) {
@@ -29,15 +33,15 @@ class OrderController {
   async handler(id) {
     return { id };
   }
+
+  /** Is idempotent. */
+  async create(order) {
+    orderCount += 1;
+    return order;
+  }
 }
 
 class App {}
-
-/** Applies a decorator to a method, as TypeScript does. */
-function decorate({ prototype }, method, decorator) {
-  const descriptor = Object.getOwnPropertyDescriptor(prototype, method);
-  Object.defineProperty(prototype, method, Reflect.decorate([decorator], prototype, method, descriptor));
-}
 
 let app;
 
@@ -47,13 +51,17 @@ async function listen({ contestant, context }) {
     decorate(OrderController, route, Get(`${route}/:id`));
   }
   decorate(OrderController, 'intercepted', UseInterceptors({ intercept: (_, next) => next.handle() }));
-  const imports = [];
-  if (contestant) {
-    const { lockModule, lockDecorator } = await import(`../contestants/${contestant.file}.mjs`);
-    imports.push(await lockModule(context, contestant));
+  Body()(OrderController.prototype, 'create', 0);
+  decorate(OrderController, 'create', Post('orders'));
+  const { nestModule, lockDecorator, idempotentDecorator } = contestant
+    ? await import(`../contestants/${contestant.file}.mjs`)
+    : {};
+  const imports = nestModule ? [await nestModule(context, contestant)] : [];
+  if (lockDecorator) {
     decorate(OrderService, 'find', await lockDecorator(contestant));
     decorate(OrderController, 'handler', await lockDecorator(contestant));
   }
+  if (idempotentDecorator) decorate(OrderController, 'create', idempotentDecorator());
   Reflect.decorate([Controller(), Dependencies(OrderService)], OrderController);
   Module({ imports, controllers: [OrderController], providers: [OrderService] })(App);
 
@@ -68,4 +76,11 @@ async function cpuTime() {
   return user + system;
 }
 
-serve({ listen, cpuTime, close: () => app.close() });
+/** Returns how often `create()` has run since the last call. */
+async function takeOrderCount() {
+  const count = orderCount;
+  orderCount = 0;
+  return count;
+}
+
+serve({ listen, cpuTime, takeOrderCount, close: () => app.close() });

@@ -1,7 +1,7 @@
 import { ours, PEERS } from '../contestants/index.mjs';
 import { contended, describeLoad, HOT_KEY } from '../scenarios/contended.mjs';
 import { ms, number, ratio } from '../support/format.mjs';
-import { geomean } from '../support/statistics.mjs';
+import { median } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';
 
 export const title = 'Redis: one hot key, compared with other libraries';
@@ -34,16 +34,16 @@ export const print = (networks, render) =>
       Object.entries(samples).map(([name, { rate, waitP50Ms, waitP99Ms }]) => [
         name,
         ms(roundTrip),
-        number(geomean(rate)),
+        number(median(rate)),
         ratio(rate, samples[BASELINE].rate),
-        ms(geomean(waitP50Ms)),
-        ms(geomean(waitP99Ms)),
+        ms(median(waitP50Ms)),
+        ms(median(waitP99Ms)),
       ]),
     ),
   );
 
 export const chart = ([{ roundTrip, samples }]) => ({
   title: `One hot key, round trip of ${roundTrip} ms: wait p99 (less is better)`,
-  bars: Object.entries(samples).map(([name, { waitP99Ms }]) => ({ name, value: geomean(waitP99Ms) })),
+  bars: Object.entries(samples).map(([name, { waitP99Ms }]) => ({ name, value: median(waitP99Ms) })),
   format: ms,
 });

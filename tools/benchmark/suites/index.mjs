@@ -11,6 +11,13 @@ export const SUITES = {
   stores: { servers: ['redlock', 'postgres', 'mysql', 'mongodb', 'etcd', 'zookeeper'] },
   permits: { servers: SERVERS_WITH_PERMITS, roundTrips: [0, 20] },
   overload: { servers: SERVERS_WITH_PERMITS, roundTrips: [20] },
+  'several-keys': { servers: ['redis'] },
+  readers: { servers: ['redis'] },
+  transactions: { servers: ['postgres', 'mysql'] },
+  // These come last, because they leave data in Redis that expires during the next minutes.
+  'idempotent-routes': { servers: ['redis'] },
+  'idempotent-methods': { servers: ['redis'] },
+  jobs: { servers: ['redis'] },
   // Selected by --against.
   against: { servers: ['redis'], onRequest: true },
   // The source of the table in docs/stores/redis-topologies.md.

@@ -1,6 +1,6 @@
 import { ours, PEERS } from '../contestants/index.mjs';
 import { contended } from '../scenarios/contended.mjs';
-import { ms } from '../support/format.mjs';
+import { ms, rates } from '../support/format.mjs';
 
 export const title = 'One key at ten times its capacity';
 
@@ -8,6 +8,8 @@ const LOAD = { processes: 3, callers: 10, holdMs: 20 };
 const OVERLOAD = 10;
 const WAIT_MS = 1_000;
 const PERMITS = 2;
+/** The runs under overload, each with a new key. */
+const RUNS = 3;
 const ROWS = [
   ...[undefined, PERMITS].flatMap((permits) => [
     { name: 'redis-semaphore', contestant: PEERS['redis-semaphore'], permits },
@@ -20,9 +22,8 @@ const ROWS = [
   })),
 ];
 
-/** Measures each row once, which shows large differences only. */
 export async function run(context) {
-  const start = contended({ ...LOAD, durationMs: context.quick ? 500 : 3_000 });
+  const start = contended({ ...LOAD, durationMs: context.quick ? 500 : 2_000 });
   const rows = [];
   for (const { name, contestant, permits } of ROWS) {
     for (const { roundTrip, urls } of context.networks) {
@@ -30,9 +31,11 @@ export async function run(context) {
       await runner.warmUp();
       const [turn] = runner.phases;
       const { rate: capacity } = await turn(permits);
-      const { rate } = await turn(permits, { perSecond: OVERLOAD * capacity, waitMs: WAIT_MS });
+      const arrivals = { perSecond: OVERLOAD * capacity, waitMs: WAIT_MS };
+      const overloaded = [];
+      while (overloaded.length < (context.quick ? 1 : RUNS)) overloaded.push((await turn(permits, arrivals)).rate);
       await runner.stop();
-      rows.push({ name, permits, roundTrip, capacity, rate });
+      rows.push({ name, permits, roundTrip, capacity, overloaded });
     }
   }
   return rows;
@@ -47,11 +50,11 @@ export const print = (rows, render) =>
       'capacity, holds/s',
       `at ${OVERLOAD} × capacity, holds/s`,
     ],
-    rows.map(({ name, permits, roundTrip, capacity, rate }) => [
+    rows.map(({ name, permits, roundTrip, capacity, overloaded }) => [
       name,
       permits ? `${permits} permits` : 'mutex',
       ms(roundTrip),
       Math.round(capacity),
-      Math.round(rate),
+      rates(overloaded),
     ]),
   );

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 import { bare, ours, PEERS } from '../contestants/index.mjs';
 import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
 import { ratio, us } from '../support/format.mjs';
-import { geomean } from '../support/statistics.mjs';
+import { median } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';
 
 export const title = 'Redis: free keys, compared with other libraries';
@@ -19,7 +19,7 @@ const CONTESTANTS = {
 export async function run(context) {
   const client = new Redis(context.redisUrl);
   const scenario = freeKeys({ serverCpu: () => cpuTime(client) });
-  const samples = await runTrials(scenario, CONTESTANTS, context, { trials: 5, rounds: 36 });
+  const samples = await runTrials(scenario, CONTESTANTS, context, { trials: 5, rounds: 18 });
   await client.quit();
   return samples;
 }
@@ -37,9 +37,9 @@ export function print(samples, render) {
       [heading, 'time per lock', 'ratio', 'Redis CPU per lock'],
       Object.entries(samples).map(([name, sample]) => [
         name,
-        us(geomean(sample[metric])),
+        us(median(sample[metric])),
         ratio(sample[metric], samples[BASELINE][metric]),
-        us(geomean(sample[serverMetric])),
+        us(median(sample[serverMetric])),
       ]),
     );
   return [
@@ -50,6 +50,6 @@ export function print(samples, render) {
 
 export const chart = (samples) => ({
   title: `Free keys, ${IN_FLIGHT} in flight: time per lock (less is better)`,
-  bars: Object.entries(samples).map(([name, { inFlightUs }]) => ({ name, value: geomean(inFlightUs) })),
+  bars: Object.entries(samples).map(([name, { inFlightUs }]) => ({ name, value: median(inFlightUs) })),
   format: us,
 });

@@ -1,13 +1,13 @@
 import { bare, ours } from '../contestants/index.mjs';
 import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
 import { ratio, us } from '../support/format.mjs';
-import { geomean } from '../support/statistics.mjs';
+import { median } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';
 
 export const title = 'Other stores: free keys, compared with bare commands';
 
 /** A complete warm-up would take minutes on the stores that wait for a disk. */
-const maxWarmUpMs = 2_000;
+const maxWarmUpMs = 1_500;
 const FAST = freeKeys({ maxWarmUpMs });
 const SLOW = freeKeys({ maxWarmUpMs, oneCallerCalls: 30, inFlightCalls: 4 * IN_FLIGHT });
 const SCENARIOS = {
@@ -24,7 +24,7 @@ export async function run(context) {
   const stores = {};
   for (const [store, scenario] of Object.entries(SCENARIOS)) {
     const contestants = { bare: bare(store), ours: ours(store) };
-    stores[store] = await runTrials(scenario, contestants, context, { trials: 3, rounds: 8 });
+    stores[store] = await runTrials(scenario, contestants, context, { trials: 3, rounds: 5 });
   }
   return stores;
 }
@@ -35,8 +35,8 @@ export function print(stores, render) {
       [`${heading}, time per lock`, 'ours', 'bare commands', 'ratio'],
       Object.entries(stores).map(([store, samples]) => [
         store,
-        us(geomean(samples.ours[metric])),
-        us(geomean(samples.bare[metric])),
+        us(median(samples.ours[metric])),
+        us(median(samples.bare[metric])),
         ratio(samples.ours[metric], samples.bare[metric]),
       ]),
     );

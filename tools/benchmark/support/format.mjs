@@ -1,4 +1,4 @@
-import { ratioOf } from './statistics.mjs';
+import { median, medianRatioOf } from './statistics.mjs';
 
 export const number = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 }).format;
 export const us = (value) => `${number(value)} µs`;
@@ -7,5 +7,11 @@ export const mb = (bytes) => `${(bytes / 2 ** 20).toFixed(1)} MB`;
 
 export const times = ({ estimate, low, high }) => `${estimate.toFixed(2)} × (${low.toFixed(2)}–${high.toFixed(2)})`;
 
-/** Formats the ratio of two samples, with its confidence interval. */
-export const ratio = (values, baseline) => (values === baseline ? 'baseline' : times(ratioOf(values, baseline)));
+/** Formats the ratio of two samples, with the range of its trials. */
+export const ratio = (values, baseline) => (values === baseline ? 'baseline' : times(medianRatioOf(values, baseline)));
+
+/** Formats the median of some rates, with their range. */
+export function rates(values) {
+  const [middle, low, high] = [median(values), Math.min(...values), Math.max(...values)].map(Math.round);
+  return `${middle} (${low}–${high})`;
+}

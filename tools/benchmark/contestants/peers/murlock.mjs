@@ -3,7 +3,7 @@ import { NestFactory } from '@nestjs/core';
 import { MurLock, MurLockModule, MurLockService } from 'murlock';
 import { POLL, TTL } from './settings.mjs';
 
-export const lockModule = ({ redisUrl }) =>
+export const nestModule = ({ redisUrl }) =>
   MurLockModule.forRoot({
     redisOptions: { url: redisUrl },
     wait: POLL,
@@ -17,7 +17,7 @@ export const lockDecorator = () => MurLock(TTL, 'id');
 
 export default async function (context) {
   class App {}
-  Module({ imports: [lockModule(context)] })(App);
+  Module({ imports: [nestModule(context)] })(App);
   const app = await NestFactory.createApplicationContext(App, { logger: ['error'], abortOnError: false });
   const locks = app.get(MurLockService);
   return {

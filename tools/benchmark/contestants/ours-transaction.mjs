@@ -1,0 +1,18 @@
+import { importLibrary } from '../support/import-library.mjs';
+import { openTransactions } from './transactions.mjs';
+
+export default async function (context, { store }) {
+  const { lockInTransaction, onceInTransaction } = await importLibrary('/transaction');
+  const { [`${store}Schema`]: schemaOf } = await importLibrary(`/${store}`);
+  const schema = ['transaction', 'once'].flatMap((feature) => schemaOf({ feature }));
+  const { inTransaction, close } = await openTransactions(context, store, schema);
+  return {
+    withLock: (keys, body) =>
+      inTransaction(async (tx) => {
+        for (const key of keys) await lockInTransaction(tx, key);
+        return body();
+      }),
+    runOnce: (key, payload, body) => inTransaction(async (tx) => (await onceInTransaction(tx, key, body)).result),
+    close,
+  };
+}

@@ -1,0 +1,14 @@
+import { NODE_IDEMPOTENCY, OURS_IDEMPOTENCY } from '../contestants/index.mjs';
+import { idempotentRequests } from '../scenarios/idempotent-requests.mjs';
+import { CONNECTIONS } from '../scenarios/requests.mjs';
+import { printComparison } from '../support/comparison.mjs';
+import { runTrials } from '../support/trials.mjs';
+
+export const title = 'Redis: an idempotent route, compared with @node-idempotency/nestjs';
+
+const CONTESTANTS = { ours: OURS_IDEMPOTENCY, '@node-idempotency/nestjs': NODE_IDEMPOTENCY };
+
+export const run = (context) => runTrials(idempotentRequests, CONTESTANTS, context, { trials: 3, rounds: 3 });
+
+export const print = (samples, render) =>
+  printComparison(`CPU per request, ${CONNECTIONS} connections`, samples, render);
