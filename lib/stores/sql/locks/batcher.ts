@@ -1,3 +1,4 @@
+import { LockStoreError } from '../../../core/errors/index.js';
 import { atEndOfTurn } from '../../../utils/end-of-turn.js';
 import { droppedError } from '../pool/connection-slots.js';
 import type { RunSql } from '../statement.js';
@@ -9,6 +10,13 @@ const MAX_BATCH_SIZE = 128;
  * timeout.
  */
 const SPLIT_PARTS = 12;
+
+/** Thrown in place of the results of a batch that has changed nothing. Each of its calls is then sent alone. */
+export class BatchDeclined extends LockStoreError {
+  constructor() {
+    super('The calls of this batch must be sent alone');
+  }
+}
 
 /** An operation on one row, which some servers can also do for many rows in one statement. */
 interface BatchOperation<Call, Result> {
@@ -94,7 +102,8 @@ export class Batcher<Call extends { readonly key: string }, Result> {
       });
     } catch (error) {
       if (this.#open === batch) this.#open = undefined;
-      if (batch.size > 1 && this.operation.many?.isKeyError(error)) this.#split([...batch.values()]);
+      if (error instanceof BatchDeclined) for (const pending of batch.values()) this.#sendApart([pending]);
+      else if (batch.size > 1 && this.operation.many?.isKeyError(error)) this.#split([...batch.values()]);
       else for (const { reject } of batch.values()) reject(error);
     } finally {
       this.#inFlight -= 1;

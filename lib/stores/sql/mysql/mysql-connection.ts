@@ -7,7 +7,7 @@ import type { MysqlClient, MysqlReply } from './mysql-driver.js';
 import { isNotPrepared, isReadOnly, isSocketError, setOnOwnPool } from './mysql-errors.js';
 import { socketOf } from './mysql2-internals.js';
 
-const QUERY = /^\s*(SELECT|SHOW)\b/;
+const QUERY = /^[\s(]*(SELECT|SHOW)\b/;
 const PLAIN_TEXT = /^[\w.-]*$/;
 
 /** A connection that is checked out of a mysql2 pool. */

@@ -19,6 +19,7 @@ import { groupBy } from '../../../utils/in-chunks.js';
 import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
+import { MysqlBatches } from './mysql-batches.js';
 import { LABEL, leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
 
 const sql = (source: string): Statement => statement('question', source);
@@ -34,6 +35,7 @@ interface Batch {
 /** The lock table on MySQL and MariaDB. */
 export class MysqlDialect implements LockDialect {
   readonly statements: LockStatements;
+  readonly batches: MysqlBatches;
   readonly maxHoldersBytes = MEDIUMTEXT_BYTES;
 
   /** @param prepared receives the statements that connections should prepare */
@@ -42,6 +44,7 @@ export class MysqlDialect implements LockDialect {
     prepared: Set<string>,
   ) {
     this.statements = lockStatements(names);
+    this.batches = new MysqlBatches(names);
     const { acquireUnlessQueues, acquire, release } = this.statements;
     for (const each of [acquireUnlessQueues, acquire, release]) if (each) prepared.add(each.text);
   }

@@ -4,6 +4,9 @@ import { NotPrimaryError } from '../pool/pooled-connection.js';
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
 
+/** A value out of range, and the refusal of a trigger or a constraint. The statement was rolled back. */
+const ROW_ERRORS = new Set([1048, 1264, 1292, 1441, 1644, 3819, 4025]);
+
 // A retry cannot succeed until the configuration or the privileges change.
 const PERMANENT = new Set([
   1044, 1045, 1046, 1049, 1054, 1064, 1103, 1104, 1142, 1143, 1146, 1175, 1227, 1251, 1290, 1364, 1406, 1524, 1698,
@@ -52,6 +55,16 @@ export function isTimeout(error: unknown): boolean {
 
 export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
+}
+
+/** Whether `NOWAIT` has met a locked row. MariaDB reports that as a lock wait timeout. */
+export function isLockedRow(error: unknown): boolean {
+  return [3572, 1205].includes(errorNumber(error));
+}
+
+/** Whether the result of {@link toLockError} may concern only one row of its statement. */
+export function isRowError(error: unknown): boolean {
+  return ROW_ERRORS.has(errorNumber((Object(error) as { cause?: unknown }).cause));
 }
 
 /** Whether the server (`max_prepared_stmt_count`) or a proxy rejected a prepared statement before executing it. */

@@ -14,10 +14,10 @@ export const leaseRow = (owner: string, holders = 'NULL'): string =>
  * Builds the statement that inserts the rows of keys, takes over expired ones, or extends those of the same owners.
  *
  * It writes two rows for each key. The first is an expired placeholder: it locks the key's row, and raises the counter
- * to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the key is locked, and an
- * acquisition of one key that waits for its row holds nothing that other keys need. If the key is free but has waiters,
- * the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps back cannot turn
- * it into a lease.
+ * to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the key is locked, and
+ * an acquisition of one key that waits for its row holds nothing that other keys need. If the key is free but has
+ * waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps back
+ * cannot turn it into a lease.
  *
  * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
  * condition has the same value either way, because `expires_at` is assigned last.

@@ -1,0 +1,99 @@
+import { NOW, ON_PRIMARY, placeholders, WITHOUT_SAFE_UPDATES } from '../../../sql/mysql-fragments.js';
+import { readBigint, readText } from '../../../sql/results.js';
+import type { LockTables } from '../../../sql/table-names.js';
+import { groupBy } from '../../../utils/in-chunks.js';
+import { BatchDeclined } from '../locks/batcher.js';
+import type { HashedAcquisition, HashedOwner, LockBatches } from '../locks/lock-dialect.js';
+import { parameters, statement, type RunSql } from '../statement.js';
+import { isLockedRow, isRowError } from './mysql-errors.js';
+import { leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
+
+/** A batch of acquisitions takes three round trips. Fewer calls finish sooner alone, on the pool's connections. */
+const MIN_ACQUISITIONS = 16;
+
+/** An alias that no `table` option can equal. */
+const COUNTED = '`counted rows`';
+const PLACEHOLDER = statement('question', placeholderRow('@id'));
+const LEASE = statement('question', leaseRow('@owner'));
+
+const idsOf = (rows: readonly HashedOwner[]): Buffer[] => rows.map(({ id }) => id);
+const ownersOf = (rows: readonly HashedOwner[]): string[] => rows.map(({ owner }) => owner);
+/** Returns the id as `HEX()` writes it. */
+const hexOf = ({ id }: HashedOwner): string => id.toString('hex').toUpperCase();
+
+/** The batches of MySQL and MariaDB, whose writes cannot return rows, and whose inserts cannot skip a locked one. */
+export class MysqlBatches implements LockBatches {
+  readonly isKeyError = isRowError;
+
+  constructor(private readonly names: LockTables) {}
+
+  async acquire(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<(bigint | undefined)[]> {
+    if (acquisitions.length < MIN_ACQUISITIONS) throw new BatchDeclined();
+    const inTurn = await this.#findInTurn(run, acquisitions);
+    const fences = inTurn.length === 0 ? undefined : await this.#take(run, inTurn);
+    return acquisitions.map(({ owner }) => fences?.get(owner));
+  }
+
+  /** Deletes all rows or none, because the reply has only their number. */
+  async release(run: RunSql, rows: readonly HashedOwner[]): Promise<boolean[]> {
+    const { lock } = this.names;
+    const { changes } = await run(
+      `${WITHOUT_SAFE_UPDATES} DELETE ${lock} FROM (SELECT id, COUNT(*) OVER () AS total FROM (` +
+        `SELECT id FROM ${lock} AS scanned FORCE INDEX (PRIMARY) WHERE ${ownedBy(rows)} AND expires_at > ${NOW} ` +
+        `LIMIT ${rows.length} FOR UPDATE SKIP LOCKED) AS unlocked) AS ${COUNTED} ` +
+        `STRAIGHT_JOIN ${lock} FORCE INDEX (PRIMARY) ON ${lock}.id = ${COUNTED}.id WHERE total = ${rows.length}`,
+      [...idsOf(rows), ...ownersOf(rows)],
+    );
+    if (changes === 0) throw new BatchDeclined();
+    return rows.map(() => true);
+  }
+
+  /**
+   * Returns the acquisitions whose key is their own, or is free and has no live ticket of another owner. A ticket that
+   * is written after this read has arrived after them.
+   *
+   * It also tests that no row is locked, because MySQL cannot limit the wait of an insert to less than a second. As a
+   * part of the insert, this read would keep its gap locks, and two batches would deadlock.
+   */
+  async #findInTurn(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<HashedAcquisition[]> {
+    const { lock, waiter } = this.names;
+    const ids = idsOf(acquisitions);
+    const live = `${ON_PRIMARY} AND id IN (${placeholders(ids)}) AND expires_at > ${NOW}`;
+    const { rows } = await run(
+      `(SELECT HEX(id) AS id, owner, 'lease' AS kind FROM ${lock} FORCE INDEX (PRIMARY) WHERE ${live} ` +
+        `FOR UPDATE NOWAIT) UNION ALL SELECT HEX(id), owner, 'ticket' FROM ${waiter} WHERE ${live}`,
+      [...ids, ...ids],
+    ).catch((error: unknown) => {
+      throw isLockedRow(error) ? new BatchDeclined() : error;
+    });
+    const claims = groupBy(rows, (row) => readText(row['id'], 'id'));
+    return acquisitions.filter((acquisition) => {
+      const found = claims.get(hexOf(acquisition)) ?? [];
+      const lease = found.find((row) => readText(row['kind'], 'kind') === 'lease');
+      return (lease ? [lease] : found).every((row) => readText(row['owner'], 'owner') === acquisition.owner);
+    });
+  }
+
+  /** Takes the keys that are still free, and returns the tokens by owner. */
+  async #take(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<Map<string, bigint>> {
+    const { lock } = this.names;
+    // All batches lock their rows in one order, so that none waits for another that waits for it.
+    const sorted = [...acquisitions].sort((a, b) => a.id.compare(b.id));
+    const parts = [PLACEHOLDER, LEASE];
+    const values = parts.flatMap(({ text }) => sorted.map(() => text));
+    await run(
+      upsert(lock, values, 'VALUES(owner)'),
+      parts.flatMap((part) => sorted.flatMap((acquisition) => parameters(part, { ...acquisition }))),
+    );
+    const { rows } = await run(`SELECT owner, fence FROM ${lock} WHERE ${ownedBy(sorted)}`, [
+      ...idsOf(sorted),
+      ...ownersOf(sorted),
+    ]);
+    return new Map(rows.map((row) => [readText(row['owner'], 'owner'), readBigint(row['fence'], 'fence')]));
+  }
+}
+
+/** Takes the ids, and then the owners. Each owner has one key, so the lists match no pair that is not in `rows`. */
+function ownedBy(rows: readonly HashedOwner[]): string {
+  return `${ON_PRIMARY} AND id IN (${placeholders(rows)}) AND owner IN (${placeholders(rows)})`;
+}
