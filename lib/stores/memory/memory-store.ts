@@ -24,6 +24,7 @@ import { KeyMap } from '../../utils/key-map.js';
 import { isDevelopment, refuseUnlessDevelopment } from '../common/data-loss.js';
 import { hasRoom } from '../common/holder-limit.js';
 import { extend, LeaseHold, type Releaser } from '../common/lease-hold.js';
+import { Pruner } from '../common/pruner.js';
 import { closedError } from '../common/store-errors.js';
 
 /** The options of {@link memoryStore}. */
@@ -98,6 +99,7 @@ export class MemoryStore implements LockStore {
   readonly #keys = new KeyMap<MemoryKey>();
   readonly #singleProcess: boolean;
   readonly #releaser: Releaser = { release: async (key, owner) => this.#release(key, owner) };
+  readonly #pruner = new Pruner(() => this.#keys.values().filter((state) => state.prune()).length);
   #lastFence = 0;
 
   constructor(options: MemoryStoreOptions = {}) {
@@ -187,6 +189,7 @@ export class MemoryStore implements LockStore {
   #state(key: string): MemoryKey {
     let state = this.#keys.get(key);
     if (state === undefined) {
+      this.#pruner.beforeAddition();
       state = new MemoryKey(this.#clock, () => this.#keys.delete(key));
       this.#keys.set(key, state);
     }
@@ -282,6 +285,13 @@ class MemoryKey {
     this.#holders = this.#holders.filter((holder) => holder.owner !== owner);
     this.#grantNext();
     return held;
+  }
+
+  /** Removes the key if nobody holds or awaits it. Returns whether it remains. */
+  prune(): boolean {
+    const isUsed = this.#queue.length > 0 || this.#live().length > 0;
+    if (!isUsed) this.onEmpty();
+    return isUsed;
   }
 
   close(): void {

@@ -15,6 +15,7 @@ import {
 import { inChunks, inGroups } from '../../../utils/in-chunks.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { extend, isShared, LeaseHold, leasesOf, SharedHold, type Releaser } from '../../common/lease-hold.js';
+import { Pruner } from '../../common/pruner.js';
 import { closedError } from '../../common/store-errors.js';
 import { waitLoop, type Attempt, type Contention } from '../../common/wait-loop.js';
 import { Sweeper } from '../sweeper.js';
@@ -50,6 +51,7 @@ export class SqlStore implements LockStore {
   #shares = false;
   /** The holds by owner, so that an owner that retries receives the same token. */
   readonly #holds = new Map<string, LeaseHold>();
+  readonly #pruner = new Pruner(() => this.#forgetExpired());
 
   /** @param ticketLife the lifetime of a ticket that no poll renews, in ms */
   constructor(
@@ -204,8 +206,15 @@ export class SqlStore implements LockStore {
       mode.limit > 1
         ? new SharedHold(key, owner, fence, validUntil, this.#sharedReleaser)
         : new LeaseHold(key, owner, fence, validUntil, this.#releaser);
+    this.#pruner.beforeAddition();
     this.#holds.set(owner, hold);
     return hold;
+  }
+
+  #forgetExpired(): number {
+    const now = performance.now();
+    for (const { owner, validUntil } of this.#holds.values()) if (validUntil <= now) this.#holds.delete(owner);
+    return this.#holds.size;
   }
 
   #releaserOf(table: Releaser): Releaser {
