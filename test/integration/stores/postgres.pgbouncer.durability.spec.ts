@@ -1,6 +1,7 @@
 import { afterAll, describe, expect, test } from '@jest/globals';
+import { once } from 'node:events';
 import pg from 'pg';
-import { modeOf } from '../../../lib/core/contract/index.js';
+import { modeOf, type StoreHold } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
   postgresRecords,
@@ -15,6 +16,7 @@ import { failureOf } from '../../support/failure.js';
 import { inProduction } from '../../support/stores/in-production.js';
 import { take } from '../../support/stores/requests.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
+import { until } from '../../support/time.js';
 import { HOUR } from './sql-fixture.js';
 
 // Nothing but a durable commit writes the log within a test.
@@ -63,6 +65,10 @@ const WRITES = {
   ],
   'a renewal': [
     async ({ store }) => store.renew!([{ hold: await take(store, 'key', { ttl: HOUR }), ttl: 3 * HOUR }]),
+    (table) => `${table} WHERE expires_at > now() + interval '2 hours'`,
+  ],
+  'a renewal of a permit': [
+    async ({ store }) => store.renew!([{ hold: await take(store, 'key', { mode: modeOf(2) }), ttl: 3 * HOUR }]),
     (table) => `${table} WHERE expires_at > now() + interval '2 hours'`,
   ],
   'a call in flight': [({ records }) => records.acquire('key', 'owner', '', HOUR), (table) => `${table}_record`],
@@ -116,6 +122,90 @@ test.each([
   await server.query(`ALTER TABLE ${table} ADD committed_with text DEFAULT current_setting('synchronous_commit')`);
   await take(store, 'key');
   expect(await server.query(`SELECT committed_with FROM ${table}`)).toEqual([{ committed_with: expected }]);
+});
+
+describe('with synchronous_commit = on, a release', () => {
+  const DURABLE = `${server.url}?options=-csynchronous_commit%3Don`;
+  const SHORT = { ttl: 50_000 };
+  const keys = (count: number): string[] => Array.from({ length: count }, (_, key) => `${key}`);
+  const releaseAll = (holds: readonly StoreHold[]) => Promise.all(holds.map((hold) => hold.release()));
+
+  /** Records the setting with which each row of the table is deleted. */
+  async function watchDeletions(table: string): Promise<() => Promise<unknown[]>> {
+    await server.query(`
+      CREATE TABLE ${table}_log (setting text);
+      CREATE FUNCTION ${table}_note() RETURNS trigger LANGUAGE plpgsql AS
+        $$ BEGIN INSERT INTO ${table}_log VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$;
+      CREATE CONSTRAINT TRIGGER note AFTER DELETE ON ${table} INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION ${table}_note()`);
+    return async () => (await server.query(`SELECT DISTINCT setting FROM ${table}_log`)).map((row) => row['setting']);
+  }
+
+  describe.each([
+    ['a lock', 1, modeOf(1)],
+    ['a batch of locks', 20, modeOf(1)],
+    ['a permit', 1, modeOf(2)],
+  ])('of %s', (_, count, mode) => {
+    test.each([
+      ['does not wait for the disk', SHORT.ttl, 'off'],
+      ['waits for the disk if the lease is long', HOUR, 'on'],
+    ])('%s', async (_, ttl, setting) => {
+      const table = newTable();
+      const { store } = await openBoth({ connection: DURABLE }, table);
+      const settings = await watchDeletions(table);
+      await releaseAll(await Promise.all(keys(count).map((key) => take(store, key, { mode, ttl }))));
+      expect(await settings()).toEqual([setting]);
+    });
+  });
+
+  test('waits for the disk if it is forced', async () => {
+    const table = newTable();
+    const { store } = await openBoth({ connection: DURABLE }, table);
+    const settings = await watchDeletions(table);
+    await take(store, 'key', SHORT);
+    await store.forceRelease('key');
+    expect(await settings()).toEqual(['on']);
+  });
+
+  test('survives a crash once the key has a new holder', async () => {
+    const table = newTable();
+    const { store } = await openBoth({ connection: DURABLE }, table);
+    await (await take(store, 'key', SHORT)).release();
+    const { owner } = await take(store, 'key', SHORT);
+    await server.restart();
+    expect(await server.query(`SELECT owner FROM ${table}`)).toEqual([{ owner }]);
+  });
+
+  test("leaves a pooler's other clients their setting, and wakes a waiter although the standby is absent", async () => {
+    const other = await PostgresServer.start();
+    cleanUps.push(() => other.stop());
+    const bouncer = await PgBouncer.start({ target: other.url, mode: 'transaction', poolSize: 1 });
+    cleanUps.push(() => bouncer.stop());
+    const store = await open(postgresStore({ ...TIMEOUTS, connection: bouncer.url }));
+    const hold = await take(store, 'key', SHORT);
+    await other.query(
+      `INSERT INTO distributed_lock_waiter (id, owner, holder_limit, expires_at)
+      SELECT id, 'next', 1, expires_at FROM distributed_lock`,
+    );
+    const [listener, neighbour] = [new pg.Client(other.url), new pg.Client(bouncer.url)];
+    for (const client of [listener, neighbour]) {
+      await client.connect();
+      cleanUps.push(() => client.end());
+    }
+    await listener.query('LISTEN distributed_lock');
+    await other.query("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+    await other.query('SELECT pg_reload_conf()');
+    await until(
+      async () =>
+        (await neighbour.query('SHOW synchronous_standby_names')).rows[0].synchronous_standby_names === 'absent',
+    );
+    const notified = once(listener, 'notification');
+
+    expect(await hold.release()).toBe(true);
+
+    expect(await notified).toMatchObject([{ payload: 'next' }]);
+    expect((await neighbour.query('SHOW synchronous_commit')).rows).toEqual([{ synchronous_commit: 'on' }]);
+  });
 });
 
 describe.each([

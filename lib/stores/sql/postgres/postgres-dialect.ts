@@ -5,7 +5,7 @@ import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { isRowError } from './postgres-errors.js';
-import { dequeueStatement } from './postgres-holders.js';
+import { dequeueStatement, withoutFlush } from './postgres-holders.js';
 
 /** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
 const BATCH_LOCK_TIMEOUT = '20ms';
@@ -197,7 +197,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
     ],
     dequeue: (id, owners) => bind(dequeue, { id, owners }),
     acquireDequeues: true,
-    release: sql(removal('owner = @owner')),
+    release: sql(removal(`owner = @owner AND ${withoutFlush('expires_at')}`)),
     forceRelease: sql(removal(`expires_at > ${NOW}`)),
     abandon: sql(`
         WITH mine AS (
@@ -235,9 +235,10 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
         WHERE requested.owner = (SELECT held.owner FROM ${lock} AS held WHERE held.id = requested.id)
       ), released AS (
         DELETE FROM ${lock} AS held WHERE held.id = ANY (ARRAY(SELECT id FROM found WHERE locked))
-        RETURNING held.id, ${notifyFirst(`(held.expires_at > ${NOW})::text`, 'held.id')} AS live
+        RETURNING held.id, held.expires_at, ${notifyFirst(`(held.expires_at > ${NOW})::text`, 'held.id')} AS live
       )
-      SELECT encode(id, 'hex') AS id, live FROM found LEFT JOIN released USING (id)`,
+      SELECT encode(id, 'hex') AS id, live FROM found LEFT JOIN released USING (id)
+      WHERE (SELECT ${withoutFlush('max(expires_at)')} FROM released)`,
     renewal: `
       WITH live AS MATERIALIZED (
         SELECT id, owner, ttl FROM unnest($1::bytea[], $2::text[], $3::float8[]) AS lease (id, owner, ttl)

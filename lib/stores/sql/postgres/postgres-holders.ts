@@ -7,11 +7,14 @@ import type { HolderUpdate } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type Statement } from '../statement.js';
 
 /**
- * An SQL condition that is always true, and lets its statement commit without waiting for the disk or a standby. It is
- * only for statements that grant nothing. The next grant follows them in the log, and flushes them, so a crash can only
- * bring back a lock that nobody has taken since.
+ * Returns an SQL condition that is always true, and lets a release commit without waiting for the disk or a standby.
+ * The next grant follows it in the log, and flushes it, so a crash can only bring back a lock that nobody has taken
+ * since. A lease with more than a minute left, such as a claim, would then block its key for too long, and is excepted.
+ *
+ * @param expiry the time at which the last of the released leases would have expired
  */
-export const WITHOUT_FLUSH = "(SELECT set_config('synchronous_commit', 'off', true)) IS NOT NULL";
+export const withoutFlush = (expiry: string): string => `CASE WHEN ${expiry} <= clock_timestamp() + interval '1 minute'
+  THEN set_config('synchronous_commit', 'off', true) IS NOT NULL ELSE true END`;
 
 const msOf = (time: string): string => `(EXTRACT(EPOCH FROM ${time}) * 1000)::float8`;
 const timeOf = (ms: string): string => `to_timestamp(${ms} / 1000)`;
@@ -170,7 +173,7 @@ function updateStatement(names: LockTables, channel: string): string {
     ), next AS MATERIALIZED (
       SELECT '[' || string_agg(entry, ',' ORDER BY place) || ']' AS holders, max(until) AS until FROM kept
       HAVING EXISTS (SELECT FROM live WHERE is_given)
-        AND CASE WHEN EXISTS (SELECT FROM live WHERE renewed IS NOT NULL) THEN ${DURABLY} ELSE ${WITHOUT_FLUSH} END
+        AND CASE WHEN EXISTS (SELECT FROM live WHERE renewed IS NOT NULL) THEN ${DURABLY} ELSE ${withoutFlush('(SELECT expires_at FROM shared)')} END
     ), written AS (
       UPDATE ${lock} SET owner = @version, holders = next.holders, expires_at = ${timeOf('next.until')}
       FROM next WHERE id = @id AND next.holders IS NOT NULL
