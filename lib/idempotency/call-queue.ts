@@ -12,6 +12,8 @@ import {
   LockStoreError,
 } from '../core/errors/index.js';
 import { backoff, jitter } from '../utils/backoff.js';
+import { attachClient } from '../utils/throttle.js';
+import type { WaitGroup } from '../utils/wait-group.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import type { ReportOutage } from './outage-reporter.js';
 
@@ -27,6 +29,12 @@ const MAX_GRANT_AGE = 1 / 3;
  * lower limit would refuse every call over a slow link.
  */
 const MAX_CONFIRMATION_AGE = 2 / 3;
+
+/**
+ * Calls `cancel` once the callback may no longer run, which can be at once. Returns a function that stops watching. It
+ * costs much less than an `AbortSignal`, which every request would need.
+ */
+export type Cancellation = (cancel: (reason: unknown) => void) => () => void;
 
 /** A call that either runs its callback or receives the result of an earlier run. */
 export interface Call {
@@ -44,11 +52,23 @@ export interface Call {
   readonly maxHold: number;
   /** How many calls may queue behind the first one. */
   readonly maxWaiters: number;
-  readonly signal?: AbortSignal | undefined;
+  readonly cancellation: Cancellation | undefined;
+  /** For the call of an HTTP client: whether that has stopped waiting. */
+  readonly hasClientLeft: (() => boolean) | undefined;
   /** Removes the call's lease in the background, and retries while the store is unavailable. */
   readonly abandon: () => void;
   /** Logs a failed request that will be retried. */
   readonly onRetry: (request: 'acquisition' | 'renewal' | 'completion' | 'release', cause: unknown) => void;
+  /** Logs a request that has failed, or was dropped, after the call had been cancelled. */
+  readonly onUnanswered: (cause: unknown) => void;
+}
+
+/** What the queues of one module have in common. */
+export interface QueueContext {
+  readonly clock: Clock;
+  readonly reportOutage: ReportOutage;
+  /** The queues that are at work. One outlasts its last caller by a request in flight, and the clean-up of that. */
+  readonly serving: WaitGroup;
 }
 
 const accepts = (call: Call, fingerprint: string): boolean =>
@@ -73,7 +93,9 @@ interface QueuedCall extends Activity {
   /** Whether the store may have granted the lease to a request whose reply was lost. */
   hasUnconfirmedRequest?: boolean;
   timer?: Timer | undefined;
-  readonly abort: () => void;
+  stopWatching?: (() => void) | undefined;
+  /** Whether its caller has ended the wait, and so receives no error of the store. */
+  isCancelled?: boolean;
   resolve(turn: Turn): void;
   reject(reason: unknown): void;
 }
@@ -96,16 +118,17 @@ export class CallQueue {
   #failure: unknown;
   /** The sleep between polls. */
   readonly #wakeSignal: WakeSignal;
+  private readonly clock: Clock;
 
   /** @param onEmpty called when the last call has left; the queue must not be used afterwards */
   constructor(
-    private readonly clock: Clock,
+    private readonly context: QueueContext,
     private readonly backend: NamedStore<RecordStore>,
     private readonly key: string,
     private readonly onEmpty: () => void,
-    private readonly reportOutage: ReportOutage,
   ) {
-    this.#wakeSignal = new WakeSignal({ clock, keepAlive: true });
+    this.clock = context.clock;
+    this.#wakeSignal = new WakeSignal({ clock: this.clock, keepAlive: true });
   }
 
   get waiters(): Activity[] {
@@ -115,7 +138,6 @@ export class CallQueue {
   /** Resolves when the call may run its callback, or the key has a completed record. */
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
-      const abort = (): void => this.#reject(waiter, call.signal?.reason);
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
       const [since, gone] = [this.clock.now(), new AbortController()];
       const description = `a waiter for "${call.key}"`;
@@ -127,15 +149,19 @@ export class CallQueue {
         isSurplus,
         gone,
         isWaiting: true,
-        abort,
         interrupt,
         resolve,
         reject,
       };
-      call.signal?.addEventListener('abort', abort);
+      if (call.hasClientLeft) attachClient(gone.signal, call.hasClientLeft);
       this.#waiters.add(waiter);
       this.#limitWait(waiter);
       this.#check(waiter);
+      waiter.stopWatching = call.cancellation?.((reason) => {
+        waiter.isCancelled = true;
+        this.#reject(waiter, reason);
+      });
+      if (!this.#waiters.has(waiter)) waiter.stopWatching?.();
       if (!this.#serving) void this.#serve();
     });
   }
@@ -143,6 +169,7 @@ export class CallQueue {
   /** Serves waiters until none is left. Never rejects. */
   async #serve(): Promise<void> {
     this.#serving = true;
+    this.context.serving.add();
     let watch: RecordWatch | undefined;
     let polls = 0;
     let failures = 0;
@@ -174,11 +201,13 @@ export class CallQueue {
       } catch (error) {
         this.#onFailure(error);
         if (this.#waiters.has(next)) next.call.onRetry('acquisition', error);
+        else if (next.isCancelled) next.call.onUnanswered(error);
         await this.#wakeSignal.sleep(backoff(failures++, RETRY_BACKOFF));
       }
     }
     this.onEmpty();
     watch?.stop();
+    this.context.serving.done();
   }
 
   /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
@@ -187,14 +216,16 @@ export class CallQueue {
     try {
       const sentAt = this.clock.now();
       const found = await this.backend.store.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
+      if (found.state !== 'acquired') return found;
       const isSlow = this.clock.now() - sentAt > lockTtl * MAX_GRANT_AGE;
       // After a request without a reply, the lease may date from that request.
-      if (found.state === 'acquired' && (isSlow || waiter.hasUnconfirmedRequest)) await this.#confirm(waiter.call);
+      if (this.#waiters.has(waiter) && (isSlow || waiter.hasUnconfirmedRequest)) await this.#confirm(waiter.call);
       return found;
     } catch (error) {
       waiter.hasUnconfirmedRequest ||= !isUnsent(error);
       if (this.#waiters.has(waiter)) throw error;
       if (waiter.hasUnconfirmedRequest) abandon();
+      if (waiter.isCancelled) waiter.call.onUnanswered(error);
       return undefined;
     }
   }
@@ -213,7 +244,7 @@ export class CallQueue {
     for (const waiter of this.#waiters) {
       const { key, wait } = waiter.call;
       if (wait === 0 || waiter.isSurplus || !isRetryable(error))
-        this.#reject(waiter, this.reportOutage(this.backend.store, key, error));
+        this.#reject(waiter, this.context.reportOutage(this.backend.store, key, error));
     }
   }
 
@@ -305,7 +336,7 @@ export class CallQueue {
     const silentFor = Math.round(now - Math.max(since, this.#runningUntil));
     const cause =
       this.#failure ?? this.backend.lastOpenError ?? new LockStoreError(`it did not respond within ${silentFor} ms`);
-    return this.reportOutage(this.backend.store, key, cause);
+    return this.context.reportOutage(this.backend.store, key, cause);
   }
 
   #reject(waiter: QueuedCall, reason: unknown): void {
@@ -319,7 +350,7 @@ export class CallQueue {
   #remove(waiter: QueuedCall): void {
     this.#waiters.delete(waiter);
     waiter.timer?.cancel();
-    waiter.call.signal?.removeEventListener('abort', waiter.abort);
+    waiter.stopWatching?.();
     if (this.#waiters.size === 0) this.#wakeSignal.notify();
   }
 }

@@ -1,6 +1,7 @@
 import { Logger } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { RecordStore } from '../core/contract/index.js';
+import { within } from '../core/deadline.js';
 import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
 import { describeStore, NamedStore } from '../core/engine/backend/named-store.js';
 import { openStores } from '../core/engine/backend/open-stores.js';
@@ -23,16 +24,19 @@ import {
 import { canonicalKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { logListenerErrors, publishEvents, startupLog } from '../nest/event-reporting.js';
+import { RequestAbandoned } from '../nest/interceptors/current-request.js';
 import type { Deliver } from '../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
 import { checkRecord } from '../nest/transactions/unsafe-calls.js';
 import { attempt } from '../utils/attempt.js';
+import { onAbort } from '../utils/cancellation.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { printable } from '../utils/printable.js';
 import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
+import { WaitGroup } from '../utils/wait-group.js';
 import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
-import { CallQueue, type Call } from './call-queue.js';
+import { CallQueue, type Call, type Cancellation, type QueueContext } from './call-queue.js';
 import { CallRecord, type RecordContext } from './call-record.js';
 import {
   DEFAULT_STORE,
@@ -50,6 +54,9 @@ import { RecordCodec } from './record-codec.js';
 import { recordKeyOf } from './record-key.js';
 import { RecordLease } from './record-lease.js';
 import { RunningCalls } from './running-calls.js';
+
+/** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
+const CLOSE_TIMEOUT_MS = 2_000;
 
 /** What makes two calls the same. */
 export interface CallIdentity {
@@ -79,6 +86,9 @@ export interface IdempotentCall extends CallIdentity {
   readonly args?: readonly unknown[];
   /** The least that `wait` is by default, in ms. */
   readonly minDefaultWait?: number;
+  /** Ends the wait of a handler. A manual call has the option `signal` instead. */
+  readonly cancellation?: Cancellation | undefined;
+  readonly hasClientLeft?: Call['hasClientLeft'];
   /** Runs the callback. */
   readonly execute: (lease: LeaseState) => Promise<Execution>;
 }
@@ -108,7 +118,8 @@ const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): Idempot
 
 function outcomeOfFailedWait(error: unknown, signal: AbortSignal | undefined): OutcomeEventName {
   // First, because the reason of a signal can be any error.
-  if ((signal?.aborted && error === signal.reason) || error instanceof LockShutdownError) return 'cancelled';
+  if (signal?.aborted && error === signal.reason) return 'cancelled';
+  if (error instanceof LockShutdownError || error instanceof RequestAbandoned) return 'cancelled';
   if (error instanceof IdempotencyConflictError) return 'conflict';
   return error instanceof IdempotencyMismatchError ? 'mismatch' : 'unavailable';
 }
@@ -138,9 +149,9 @@ export class IdempotencyRuntime {
   readonly codec: RecordCodec;
   readonly backends = new Map<string, NamedStore<RecordStore>>();
   private readonly logger = new Logger('IdempotencyModule');
-  private readonly reportOutage = outageReporter(this.logger);
   private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly recordContext: RecordContext;
+  private readonly queueContext: QueueContext;
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordStore, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
@@ -164,6 +175,7 @@ export class IdempotencyRuntime {
       logger: this.logger,
       warnThrottled: this.warnThrottled,
     };
+    this.queueContext = { clock: settings.clock, reportOutage: outageReporter(this.logger), serving: new WaitGroup() };
     for (const [name, records] of settings.records) this.addBackend(name, records);
     publishEvents(this.events, 'nestjs-distributed-lock:idempotency');
     logListenerErrors(this.events, this.logger, 'idempotency');
@@ -272,6 +284,7 @@ export class IdempotencyRuntime {
     const recordKey = this.recordKeyOf(idempotentCall.operation, spelling);
     const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
     const records = backend.store;
+    const { signal } = options;
     const owner = ownerToken();
     const call: Call = {
       key,
@@ -282,7 +295,8 @@ export class IdempotencyRuntime {
       maxHold,
       wait,
       maxWaiters,
-      signal: options.signal,
+      cancellation: signal ? (cancel) => onAbort(signal, () => cancel(signal.reason)) : idempotentCall.cancellation,
+      hasClientLeft: idempotentCall.hasClientLeft,
       abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
       onRetry: (failed, cause) =>
         this.warnThrottled(
@@ -291,10 +305,17 @@ export class IdempotencyRuntime {
             `The record store (${records.name}) did not confirm the ${failed} of "${key}", ` +
             `which will be retried: ${detailOf(cause)}`,
         ),
+      onUnanswered: (cause) =>
+        this.warnThrottled(
+          `cancellation on ${backend.name}`,
+          () =>
+            `The call for "${key}" timed out or was cancelled while the record store (${records.name}) was ` +
+            `overloaded or unavailable: ${detailOf(cause)}`,
+        ),
     };
     // The factory or the hook of a provider can call before the module's own onModuleInit().
     if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
-    call.signal?.throwIfAborted();
+    signal?.throwIfAborted();
     if (this.closing.signal.aborted) throw new LockShutdownError(key);
     const turn = await this.queueFor(backend, recordKey).join(call);
     if (turn.state === 'completed') return record.outcomeFor(turn);
@@ -378,6 +399,10 @@ export class IdempotencyRuntime {
     this.gracePeriod?.end();
     for (const waiter of this.waiters()) waiter.interrupt?.();
     for (const lease of this.leases) lease.close();
+    const { serving } = this.queueContext;
+    // A store that is opening has granted nothing.
+    if (!serving.isIdle && [...this.backends.values()].some(({ isOpen }) => isOpen))
+      await within(serving.idle(), CLOSE_TIMEOUT_MS, 'a request').catch(() => undefined);
     await this.cleaner.close();
     await Promise.all([...this.backends.values()].map((backend) => backend.close()));
   }
@@ -404,7 +429,7 @@ export class IdempotencyRuntime {
   private queueFor(backend: NamedStore<RecordStore>, key: string): CallQueue {
     const id = JSON.stringify([backend.name, key]);
     const onEmpty = (): void => void this.queues.delete(id);
-    const queue = this.queues.get(id) ?? new CallQueue(this.settings.clock, backend, key, onEmpty, this.reportOutage);
+    const queue = this.queues.get(id) ?? new CallQueue(this.queueContext, backend, key, onEmpty);
     this.queues.set(id, queue);
     return queue;
   }

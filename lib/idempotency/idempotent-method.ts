@@ -122,6 +122,7 @@ export function wrap(
       callSite,
       args,
       minDefaultWait: minDefaultWaitOf(this as object, idempotent),
+      hasClientLeft: current && isAwaitedOverHttp(current) ? () => current.hasLostCaller : undefined,
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
     };
     if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
@@ -140,6 +141,11 @@ function minDefaultWaitOf(self: object, { name, id }: IdempotentMethod): number 
   return kind === 'detached' || (kind === 'awaitable' && !isHolding(locks?.current)) ? EVENT_WAIT_MS : 0;
 }
 
+/** A request that has finished is only the lingering async context of other work, such as a consumer. */
+function isAwaitedOverHttp({ hasFinished, routeHandler, context }: CurrentRequest): boolean {
+  return !hasFinished && (routeHandler !== undefined || context.getType<string>() === 'graphql');
+}
+
 /**
  * Skips a handler whose caller has received an error during the wait, so that a retry runs it. A run now could not be
  * replayed. An event still runs, because its sender receives no error, and may never retry.
@@ -149,6 +155,7 @@ function unlessFailed(call: IdempotentCall, request: CurrentRequest): Idempotent
   const skipped = (): Execution => ({ state: 'skipped', outcome: { error: new RequestAbandoned() } });
   return {
     ...call,
+    cancellation: (cancel) => request.onChange(() => request.outcome === 'error' && cancel(new RequestAbandoned())),
     execute: (lease) => (request.outcome === 'error' ? Promise.resolve(skipped()) : call.execute(lease)),
   };
 }

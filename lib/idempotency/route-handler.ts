@@ -8,6 +8,7 @@ import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
 import type { Acquisition } from './acquisition.js';
+import type { Cancellation } from './call-queue.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 import type { IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
 import {
@@ -110,15 +111,23 @@ async function replayOrExecute(
   response: HttpResponse,
 ): Promise<Attempt> {
   const isRequestBodyDiscarded = watchRequestBody(request.context);
-  const found = await runtime.acquire(call);
+  // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
+  const isPreempted = (): boolean => request.state !== 'active' || hasSentError(request.context);
+  // Such a request will not run, so it must not take the store's time from those that can.
+  const cancellation: Cancellation = (cancel) => {
+    const check = (): void => void (isPreempted() && cancel(new RequestAbandoned()));
+    const stops = [request.onChange(check), whenClosed(response, check)];
+    check();
+    return () => stops.forEach((stop) => stop());
+  };
+  const found = await runtime.acquire({ ...call, cancellation });
   if (found.kind === 'response') {
     runtime.report('replayed', call);
     replaceResponse(response, found);
     throw new IdempotentReplay(found.status);
   }
   if (found.kind !== 'acquired') return { execution: await execute(() => runtime.replay(call, found)) };
-  // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
-  if (request.state !== 'active' || hasSentError(request.context)) {
+  if (isPreempted()) {
     // An interceptor has responded during the wait, so a run now could not be replayed.
     runtime.report('cancelled', call);
     await found.release();

@@ -14,6 +14,20 @@ interface ThrottleOptions {
   readonly isOrdered?: boolean;
 }
 
+const clients = new WeakMap<AbortSignal, () => boolean>();
+
+/**
+ * Declares that a signal belongs to the call of a client. That client can leave without an abort of the signal, because
+ * its work must still be done.
+ */
+export function attachClient(signal: AbortSignal, hasLeft: () => boolean): void {
+  clients.set(signal, hasLeft);
+}
+
+export const hasClient = (signal: AbortSignal | undefined): boolean => signal !== undefined && clients.has(signal);
+
+const hasGivenUp = (signal: AbortSignal): boolean => signal.aborted || clients.get(signal)?.() === true;
+
 /**
  * Limits the requests in flight. A request that was passed to a client cannot be recalled: on a slow server, it delays
  * renewals and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
@@ -43,7 +57,7 @@ export class Throttle {
       throw error;
     } finally {
       // In an ordered queue that grows slowly, callers give up in flight long before one does in the queue.
-      if (signal?.aborted) this.#isOverloaded = true;
+      if (signal && hasGivenUp(signal)) this.#isOverloaded = true;
       const next = this.#next();
       if (next) next.resolve();
       else this.#inFlight -= 1;

@@ -1,7 +1,7 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
-import { httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
+import { hasClientGivenUp, httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
 
 type Outcome = 'pending' | 'success' | 'error';
 
@@ -16,6 +16,8 @@ export class CurrentRequest {
   #outcome: Outcome = 'pending';
   #controller: AbortController | undefined;
   #stopListening: (() => void) | undefined;
+  /** Only the outermost pass has any. */
+  #listeners: Set<() => void> | undefined;
 
   constructor(
     readonly context: ExecutionContext,
@@ -53,6 +55,23 @@ export class CurrentRequest {
     return this.outer?.outcome ?? this.#outcome;
   }
 
+  /** Whether the caller has stopped waiting for the result, as after a timeout or a disconnect. */
+  get hasLostCaller(): boolean {
+    const { state, outcome, context } = this;
+    return state === 'abandoned' || outcome === 'error' || (outcome === 'pending' && hasClientGivenUp(context));
+  }
+
+  /**
+   * Calls `listener` whenever a pass of the request is abandoned or finishes.
+   *
+   * @returns a function that removes it
+   */
+  onChange(listener: () => void): () => void {
+    if (this.outer) return this.outer.onChange(listener);
+    const listeners = (this.#listeners ??= new Set()).add(listener);
+    return () => void listeners.delete(listener);
+  }
+
   /**
    * Starts to watch the client, once, for `abortOnDisconnect`. The signal aborts when the request is abandoned, or its
    * HTTP client disconnects.
@@ -76,11 +95,18 @@ export class CurrentRequest {
   abandon(): void {
     this.#isAbandoned = true;
     this.#abort();
+    this.#notify();
   }
 
   finish(hasSucceeded: boolean): void {
     this.#outcome = hasSucceeded ? 'success' : 'error';
     this.#stopListening?.();
+    this.#notify();
+  }
+
+  #notify(): void {
+    if (this.outer) this.outer.#notify();
+    else this.#listeners?.forEach((listener) => listener());
   }
 
   #abort(): void {

@@ -6,12 +6,13 @@ import {
   type RecordWatch,
   type RetryListener,
 } from '../../../core/contract/index.js';
+import { LockStoreError } from '../../../core/errors/index.js';
 import { parseJson } from '../../../utils/parse-json.js';
 import { KeyListeners } from '../../common/key-listeners.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { readRecordOptions, type LiveRecord } from '../../common/records.js';
 import { trackingUnsent } from '../../common/store-errors.js';
-import { Throttle } from '../../../utils/throttle.js';
+import { hasClient, Throttle } from '../../../utils/throttle.js';
 import { batchOf } from '../client/redis-batches.js';
 import type { CallOptions } from '../client/redis-connection.js';
 import { flagOf, integerOf, listOf, script, textOf, wholeMs, type RedisScript } from '../client/redis-script.js';
@@ -23,10 +24,13 @@ import type { Write } from './redis-replicas.js';
 import { defaultTtlOf, RedisServer } from './redis-server.js';
 
 /**
- * The limit on acquisitions in flight, and that on completions. Both can carry a large record, and a renewal that
+ * The limit on the requests of one lane that are in flight to a node. They can carry large records, and a renewal that
  * waited behind thousands of them would come too late.
  */
 const MAX_IN_FLIGHT = 64;
+
+/** The acquisitions for HTTP clients have a lane of their own, so that a client that leaves reorders no messages. */
+type Lane = 'acquisitions' | 'acquisitions for clients' | 'completions';
 
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
 export type RedisRecordsOptions = Pick<
@@ -168,9 +172,8 @@ class RedisRecords implements RecordStore {
   readonly name = 'redis';
   onWarning: ((warning: string) => void) | undefined;
   readonly #channel: string;
-  /** In order, because the order of the replies is that in which the calls run, or queue for a lock. */
-  readonly #acquisitions = new Throttle(MAX_IN_FLIGHT, { isOrdered: true });
-  readonly #completions = new Throttle(MAX_IN_FLIGHT);
+  /** By lane and node, so that a silent node of a cluster does not hold up the others. */
+  readonly #throttles = new Map<string, Throttle>();
   readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
 
   constructor(private readonly settings: RedisSettings) {
@@ -219,10 +222,17 @@ class RedisRecords implements RecordStore {
     signal?: AbortSignal,
   ): Promise<RecordState> {
     const args = [owner, fingerprint, wholeMs(lockTtl)];
-    const inTurn = this.#turnsOf(this.#acquisitions, signal);
+    const inTurn = this.#turnsOf(hasClient(signal) ? 'acquisitions for clients' : 'acquisitions', key, signal);
     const keys = this.#keysOf(key);
     const write = { script: acquireScript, keys, args, ttl: lockTtl, hasWritten: isAcquired, inTurn };
-    const found = await trackingUnsent((onSend) => this.#write(write, { signal, onSend }));
+    const found = await trackingUnsent((onSend) =>
+      this.#write(write, { signal, onSend }).catch((error: unknown) => {
+        // A caller that times out early would otherwise hide the cause of an outage.
+        const isDropped = signal?.aborted && error === signal.reason;
+        const outage = this.#lifecycle.current?.server.connection.readiness.unavailability;
+        throw isDropped ? (outage ?? new LockStoreError('the request had not been sent yet')) : error;
+      }),
+    );
     // The caller may now wait for a notification.
     if (found.state === 'in-flight') this.#lifecycle.current?.server.subscriptions.verify();
     return found;
@@ -239,7 +249,7 @@ class RedisRecords implements RecordStore {
       ttl,
       hasWritten: Boolean,
       noRetry: true,
-      inTurn: this.#turnsOf(this.#completions),
+      inTurn: this.#turnsOf('completions', key),
     });
   }
 
@@ -289,9 +299,14 @@ class RedisRecords implements RecordStore {
     await server.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
   }
 
-  /** A client for several nodes is not throttled, because a silent node would hold up the others. */
-  #turnsOf(throttle: Throttle, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
-    return (request) => (this.#lifecycle.get().server.driver.ordered ? throttle.run(signal, request) : request());
+  #turnsOf(lane: Lane, key: string, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
+    return (request) => {
+      const id = lane + (this.#lifecycle.get().server.driver.nodeAddress?.(`${this.#channel}:${key}`) ?? '');
+      // The order of the grants is that in which the calls run, or queue for a lock.
+      const throttle = this.#throttles.get(id) ?? new Throttle(MAX_IN_FLIGHT, { isOrdered: lane !== 'completions' });
+      this.#throttles.set(id, throttle);
+      return throttle.run(signal, request);
+    };
   }
 
   async #write<T>(write: Write<T>, options?: CallOptions): Promise<T> {
