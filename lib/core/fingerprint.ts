@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { types } from 'node:util';
 import { optionError } from './options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
@@ -6,14 +6,20 @@ import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 
 /** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
 const MAX_INLINE_LENGTH = 256;
+/** A longer encoding is hashed in parts, so that it is never in memory as a whole. */
+const MAX_BUFFERED_LENGTH = 16_384;
 
 /** An object whose members are being encoded. */
 interface Container {
   readonly object: object;
-  /** The built-in type, such as `Array` or `Map`. */
-  readonly type: string;
   readonly members: readonly unknown[];
-  readonly encoded: string[];
+  /** The number of members that have been encoded. */
+  count: number;
+  /** The encodings of the members of a map or a set, which are yet to be sorted. */
+  readonly unsorted: string[] | undefined;
+  /** The encoding so far, without the part that `hash` has received. */
+  text: string;
+  hash: Hash | undefined;
 }
 
 /**
@@ -48,25 +54,25 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   /** The digests of large objects, so that one with many references is encoded once. */
   const digests = new Map<object, string>();
   const ancestors: Container[] = [];
-  let current: Container = { object: [], type: 'Array', members: [data], encoded: [] };
+  let current = containerOf([data], refuse);
 
   for (;;) {
-    const { members, encoded } = current;
-    if (encoded.length === members.length) {
-      let encoding = encodeContainer(current);
-      if (encoding.length > MAX_INLINE_LENGTH) digests.set(current.object, (encoding = `#${digestOf(encoding)}`));
+    const { members, count } = current;
+    if (count === members.length) {
+      const encoding = encodingOf(current);
+      if (encoding.startsWith('#')) digests.set(current.object, encoding);
       const parent = ancestors.pop();
       if (parent === undefined) return digestOf(encoding);
-      parent.encoded.push(encoding);
+      append(parent, encoding);
       current = parent;
       continue;
     }
-    const value = unwrapBsonId(members[encoded.length]);
+    const value = unwrapBsonId(members[count]);
     const problem = describeNonData(value);
     if (problem !== undefined) refuse(problem);
     const known = typeof value === 'object' && value !== null ? digests.get(value) : encodePrimitive(value);
     if (known !== undefined) {
-      encoded.push(known);
+      append(current, known);
       continue;
     }
     ancestors.push(current);
@@ -87,7 +93,8 @@ function encodePrimitive(value: unknown): string {
 function containerOf(object: object, refuse: (problem: string) => never): Container {
   if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
   const type = Array.isArray(object) && !isDense(object) ? 'SparseArray' : typeOf(object);
-  return { object, type, members: membersOf(object, type, refuse), encoded: [] };
+  const unsorted = type === 'Map' || type === 'Set' ? [] : undefined;
+  return { object, members: membersOf(object, type, refuse), count: 0, unsorted, text: `${type}(`, hash: undefined };
 }
 
 /**
@@ -118,7 +125,18 @@ function membersOf(object: object, type: string, refuse: (problem: string) => ne
   return types.isRegExp(object) ? [String(object)] : refuse(`an instance of ${type}`);
 }
 
-function encodeContainer({ type, encoded }: Container): string {
-  if (type === 'Map' || type === 'Set') encoded.sort();
-  return `${type}(${encoded.join()})`;
+function append(container: Container, encoding: string): void {
+  if (container.unsorted) container.unsorted.push(encoding);
+  else container.text += container.count === 0 ? encoding : `,${encoding}`;
+  container.count += 1;
+  if (container.text.length < MAX_BUFFERED_LENGTH) return;
+  (container.hash ??= createHash('sha256')).update(container.text);
+  container.text = '';
+}
+
+/** Returns `Type(member,…)`, or `#` and the digest of that. */
+function encodingOf({ text, unsorted, hash }: Container): string {
+  const rest = `${text}${unsorted?.sort().join() ?? ''})`;
+  if (hash === undefined && rest.length <= MAX_INLINE_LENGTH) return rest;
+  return `#${(hash ?? createHash('sha256')).update(rest).digest('hex')}`;
 }

@@ -1,4 +1,4 @@
-import { findNonData } from '../utils/plain-data.js';
+import { examine } from '../utils/plain-data.js';
 import { func, optionError } from './options/rules.js';
 
 /** The default of `maxSize`: the largest result that is stored, in bytes. */
@@ -30,16 +30,28 @@ export function checkCodec({ serialize, deserialize }: ResultCodec, callSite: st
  * Returns the data to store for a result.
  *
  * @throws LockOptionsError if it is not plain data, or if `serialize` returns nothing
+ * @throws RangeError if it exceeds `maxSize`
  */
-export async function toData(result: unknown, { serialize }: ResultCodec, callSite: string): Promise<unknown> {
+export async function toData(
+  result: unknown,
+  { serialize }: ResultCodec,
+  callSite: string,
+  maxSize = Infinity,
+): Promise<unknown> {
   const data = serialize ? await serialize(result) : result;
   refuseMissingReturn('serialize', result, data, callSite);
-  const problem = findNonData(data, serialize ? 'serialize(result)' : 'result');
+  const { size, nonData: problem } = examine(data, serialize ? 'serialize(result)' : 'result', maxSize);
+  checkSize(size, maxSize);
   if (problem === undefined) return data;
   throw optionError(
     callSite,
     `${problem.path} is ${problem.kind}, which cannot be stored. Return plain data, or set serialize and deserialize`,
   );
+}
+
+/** @throws RangeError if an outcome, of which `size` bytes have been counted, is too large to be stored */
+export function checkSize(size: number, maxSize: number): void {
+  if (size > maxSize) throw new RangeError(`it has at least ${size} bytes, but maxSize is ${maxSize}`);
 }
 
 /**

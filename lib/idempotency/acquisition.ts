@@ -4,6 +4,7 @@ import { isThenable } from '../utils/thenable.js';
 import type { CallRecord } from './call-record.js';
 import type { IdempotencyOutcome } from './idempotency-options.js';
 import { notReplayable, type Execution, type StoredOutcome } from './outcome.js';
+import type { SealedOutcome } from './record-codec.js';
 import type { RecordLease } from './record-lease.js';
 
 const REFUSED = notReplayable('the record store did not accept its outcome, which may be too large');
@@ -36,18 +37,18 @@ interface AcquisitionParts {
 export function acquisitionOf(parts: AcquisitionParts): Acquisition {
   const { record, lease, retain, storeIf, logger, execute, beforeWrite } = parts;
   const { subject } = record;
-  const write = async (content: string): Promise<StoredOutcome | undefined> => {
+  const write = async (content: SealedOutcome): Promise<StoredOutcome | undefined> => {
     beforeWrite();
-    const substitute = record.seal(REFUSED);
-    const recorded = await lease.complete({ content, substitute, retain });
+    const recorded = await lease.complete({ content, substitute: () => record.seal(REFUSED), retain });
     if (recorded === undefined)
       logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${lease.failureNote}`);
-    if (recorded === substitute)
+    else if (typeof recorded === 'string') return record.outcomeOfWinner(recorded);
+    else if (recorded !== content)
       logger.warn(
         `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +
           `Lower maxSize, or raise the store's limit.${lease.failureNote}`,
       );
-    return recorded === undefined || recorded === content ? undefined : record.outcomeOfWinner(recorded);
+    return undefined;
   };
   return {
     kind: 'acquired',
@@ -60,10 +61,7 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
         return byDefault;
       }
     },
-    prepare: (outcome) => {
-      const content = record.encode(outcome);
-      return () => write(content);
-    },
+    prepare: (outcome) => write.bind(undefined, record.encode(outcome)),
     release: () => lease.release(),
   };
 }

@@ -1,12 +1,13 @@
 import type { Logger } from '@nestjs/common';
 import { IdempotencyMismatchError } from '../core/errors/index.js';
+import { checkSize } from '../core/result-codec.js';
 import { section } from '../utils/pages.js';
 import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import type { IdempotentCall } from './idempotency-runtime.js';
 import { differenceOf } from './origin.js';
-import { notReplayable, type NotReplayable, type StoredOutcome } from './outcome.js';
-import type { RecordCodec } from './record-codec.js';
+import { notReplayable, type StoredOutcome } from './outcome.js';
+import type { RecordCodec, SealedOutcome } from './record-codec.js';
 
 /** What the records of one module have in common. */
 export interface RecordContext {
@@ -18,6 +19,12 @@ export interface RecordContext {
 
 /** An outcome, and what is known of the call that had it. */
 type RecordContent = StoredOutcome & { readonly origin?: unknown; readonly equivalent?: unknown };
+
+/**
+ * The decoded HTTP responses, by the store's reply, which serves all waiting repeats at once. A result is not shared,
+ * because its caller may modify it.
+ */
+const responses = new WeakMap<object, RecordContent>();
 
 /** Encodes the record of one call, and decides whether the call may receive that of another. */
 export class CallRecord {
@@ -34,7 +41,7 @@ export class CallRecord {
   }
 
   /** Falls back to a record without an outcome, because the callback must not run again. */
-  encode(outcome: StoredOutcome): string {
+  encode(outcome: StoredOutcome): SealedOutcome {
     const { logger, maxSize } = this.context;
     if (outcome.kind === 'not-replayable') {
       const reason = printable(outcome.reason);
@@ -42,8 +49,9 @@ export class CallRecord {
       return this.seal(outcome);
     }
     try {
-      const size = sizeOfOutcome(outcome);
-      if (size > maxSize) throw new Error(`it has ${size} bytes, but maxSize is ${maxSize}`);
+      // `toStored()` has measured a result.
+      if (outcome.kind === 'response') checkSize(Buffer.byteLength(outcome.body ?? ''), maxSize);
+      if (outcome.kind === 'exception') checkSize(sizeOf(outcome.response), maxSize);
       return this.seal(outcome);
     } catch (error) {
       return this.encode(notReplayable((error as Error).message));
@@ -51,7 +59,7 @@ export class CallRecord {
   }
 
   /** Like {@link encode}, without checks or warnings. */
-  seal(outcome: StoredOutcome): string {
+  seal(outcome: StoredOutcome): SealedOutcome {
     const { origin = {}, equivalent } = this.call;
     const parts = Object.entries(origin).filter(([, digest]) => digest);
     const content: RecordContent = {
@@ -59,13 +67,15 @@ export class CallRecord {
       ...(parts.length > 0 && { origin: Object.fromEntries(parts) }),
       ...(equivalent && { equivalent }),
     };
-    return this.context.codec.encode(content, this.key);
+    return this.context.codec.seal(content, this.key);
   }
 
   /** @throws IdempotencyMismatchError if the record is that of another request */
-  outcomeFor({ fingerprint, response }: { readonly fingerprint: string; readonly response: unknown }): StoredOutcome {
+  outcomeFor(reply: { readonly fingerprint: string; readonly response: unknown }): StoredOutcome {
     const { key, callSite, equivalent, origin = {} } = this.call;
-    const content = this.#decode(response);
+    const { fingerprint, response } = reply;
+    const content = responses.get(reply) ?? this.#decode(response);
+    if (content.kind === 'response') responses.set(reply, content);
     const isEquivalent = equivalent !== undefined && equivalent === (content.equivalent ?? fingerprint);
     if (fingerprint !== this.call.fingerprint && !isEquivalent) throw new IdempotencyMismatchError(key);
     const difference = differenceOf(origin, content.origin);
@@ -95,9 +105,4 @@ export class CallRecord {
       return notReplayable(reason);
     }
   }
-}
-
-function sizeOfOutcome(outcome: Exclude<StoredOutcome, NotReplayable>): number {
-  if (outcome.kind === 'response') return Buffer.byteLength(outcome.body ?? '');
-  return sizeOf(outcome.kind === 'result' ? outcome.data : outcome.response);
 }

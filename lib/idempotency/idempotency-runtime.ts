@@ -52,7 +52,7 @@ import { outageReporter } from './outage-reporter.js';
 import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
 import { RecordCodec } from './record-codec.js';
 import { recordKeyOf } from './record-key.js';
-import { RecordLease } from './record-lease.js';
+import { RecordLease, RecordWrites } from './record-lease.js';
 import { RunningCalls } from './running-calls.js';
 
 /** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
@@ -105,7 +105,7 @@ interface RecordRequest {
   /** The same for all spellings of the key. */
   readonly id: string;
   readonly call: IdempotentCall;
-  readonly backend: NamedStore<RecordStore>;
+  readonly backend: RecordBackend;
   readonly settings: ResolvedCallSettings;
   readonly reportDuplicate: (reason: DuplicateReason) => void;
 }
@@ -129,6 +129,8 @@ const FAILED_LATER = notReplayable('the handler completed, but an interceptor or
 
 /** A record store of the module. Logs where its records are, so that two instances can be compared. */
 class RecordBackend extends NamedStore<RecordStore> {
+  readonly writes = new RecordWrites();
+
   constructor(
     name: string,
     records: RecordStore,
@@ -147,7 +149,7 @@ export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   readonly events = new EventHub<IdempotencyEvents>(IDEMPOTENCY_EVENT_NAMES);
   readonly codec: RecordCodec;
-  readonly backends = new Map<string, NamedStore<RecordStore>>();
+  readonly backends = new Map<string, RecordBackend>();
   private readonly logger = new Logger('IdempotencyModule');
   private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
   private readonly recordContext: RecordContext;
@@ -228,7 +230,9 @@ export class IdempotencyRuntime {
     const isRecorded =
       state === 'refused' || (state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed'));
     // Encoded now, because an interceptor may modify the result.
-    const write = isRecorded ? acquisition.prepare(await toStored(execution, options, callSite)) : undefined;
+    const write = isRecorded
+      ? acquisition.prepare(await toStored(execution, options, callSite, this.settings.maxSize))
+      : undefined;
     const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));
     if (write === undefined) {
       await acquisition.release();
@@ -329,7 +333,7 @@ export class IdempotencyRuntime {
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
-    const lease = new RecordLease(this.settings.clock, records, recordKey, call, {
+    const lease = new RecordLease(this.settings.clock, records, backend.writes, recordKey, call, {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
           if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);
@@ -365,7 +369,7 @@ export class IdempotencyRuntime {
   }
 
   /** @throws LockOptionsError if the module has no such store */
-  backendOf(name: string, callSite: string): NamedStore<RecordStore> {
+  backendOf(name: string, callSite: string): RecordBackend {
     const backend = this.backends.get(name);
     if (backend !== undefined) return backend;
     if (this.createStore !== undefined) return this.addBackend(name, this.createStore());
@@ -407,7 +411,7 @@ export class IdempotencyRuntime {
     await Promise.all([...this.backends.values()].map((backend) => backend.close()));
   }
 
-  private addBackend(name: string, records: RecordStore): NamedStore<RecordStore> {
+  private addBackend(name: string, records: RecordStore): RecordBackend {
     const backend = new RecordBackend(name, records, this.logger);
     this.backends.set(name, backend);
     return backend;

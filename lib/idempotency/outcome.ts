@@ -120,6 +120,7 @@ export async function toStored(
   { state, outcome }: Execution,
   codec: ResultCodec,
   callSite: string,
+  maxSize: number,
 ): Promise<StoredOutcome> {
   if ('error' in outcome) {
     const { error } = outcome;
@@ -135,9 +136,9 @@ export async function toStored(
     };
   }
   try {
-    return { kind: 'result', data: await toData(outcome.result, codec, callSite) };
+    return { kind: 'result', data: await toData(outcome.result, codec, callSite, maxSize) };
   } catch (error) {
-    return notReplayable(String(error));
+    return notReplayable(error instanceof RangeError ? error.message : String(error));
   }
 }
 

@@ -5,7 +5,9 @@ import { detailOf } from '../core/errors/index.js';
 import { backoff } from '../utils/backoff.js';
 import { sleep } from '../utils/clock.js';
 import { printable } from '../utils/printable.js';
+import { Throttle } from '../utils/throttle.js';
 import type { Call } from './call-queue.js';
+import type { SealedOutcome } from './record-codec.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
 /** Slower, because after an incident many late calls can wait for their successors, at two requests for each poll. */
@@ -18,16 +20,21 @@ const MAX_REFUSALS = 5;
 const REFUSAL_MS = 500;
 /** The fraction of `lockTtl` after which timeouts lead to the substitute too. It leaves time to retry that. */
 const SUBSTITUTE_AFTER = 3 / 4;
+/** The total length of the contents in flight. A client has each of them on the heap several times. */
+const MAX_WRITE_LENGTH = 4_000_000;
 const TAKEN_OVER = Symbol('taken over');
 
 /** What a call may write into its record. */
 interface Completion {
-  readonly content: string;
-  /** A small record without the outcome, for a store that refuses `content`. */
-  readonly substitute: string;
+  readonly content: SealedOutcome;
+  /** Creates a small record without the outcome, for a store that refuses `content`. */
+  readonly substitute: () => SealedOutcome;
   /** How long the record is kept, in ms. */
   readonly retain: number;
 }
+
+/** What a record holds: content of this call, or the text of another call's. */
+type Recorded = SealedOutcome | string;
 
 interface LeaseListener {
   /**
@@ -38,6 +45,16 @@ interface LeaseListener {
   onPossibleDuplicate(reason: DuplicateReason, warning?: string): void;
   /** Called when the lease no longer holds its key, and possibly again later. */
   onEnd(): void;
+}
+
+/** Limits the completions in flight to one store. Content that it may refuse does not hold up or fail the rest. */
+export class RecordWrites {
+  readonly #small = new Throttle(MAX_WRITE_LENGTH);
+  readonly #large = new Throttle(MAX_WRITE_LENGTH);
+
+  run({ length }: SealedOutcome, write: () => Promise<boolean>): Promise<boolean> {
+    return (length < LARGE_CONTENT_LENGTH ? this.#small : this.#large).run(undefined, write, length);
+  }
 }
 
 /** The in-flight record of one call. It is renewed until it is completed or released, or `maxHold` revokes it. */
@@ -51,7 +68,9 @@ export class RecordLease implements Activity {
   /** The time until which the store has promised the lease. */
   #validUntil: number;
   /** The contents whose write has failed with an error. It may have succeeded on the server. */
-  readonly #unconfirmed = new Set<unknown>();
+  readonly #unconfirmed = new Set<SealedOutcome>();
+  /** When the latest write was passed to the store, or `undefined` if it failed before its turn. */
+  #sentAt: number | undefined;
   /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
   isRevoked = false;
   /** Describes the last request that has failed, for the end of a log line. */
@@ -60,6 +79,7 @@ export class RecordLease implements Activity {
   constructor(
     private readonly clock: Clock,
     private readonly records: RecordStore,
+    private readonly writes: RecordWrites,
     private readonly key: string,
     readonly call: Call,
     private readonly listener: LeaseListener,
@@ -83,10 +103,10 @@ export class RecordLease implements Activity {
    *
    * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
    */
-  async complete(completion: Completion): Promise<string | undefined> {
+  async complete(completion: Completion): Promise<Recorded | undefined> {
     this.#isSettling = true;
     const { lockTtl, wait } = this.call;
-    const write = (content: string) =>
+    const write = (content: SealedOutcome) =>
       this.#tryComplete(content, completion.retain).catch((error: unknown) => this.#onFailure('completion', error));
     const isLarge = completion.content.length >= LARGE_CONTENT_LENGTH;
     const start = this.clock.now();
@@ -95,18 +115,22 @@ export class RecordLease implements Activity {
     for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
       let recorded = await write(completion.content);
-      const isQuick = this.clock.now() - start - elapsed < REFUSAL_MS;
+      const sentAt = this.#sentAt;
+      const isQuick = sentAt !== undefined && this.clock.now() - sentAt < REFUSAL_MS;
       if (recorded === undefined && isLarge && !this.#ended && (await this.#isStoreAvailable())) {
         failures += 1;
         refusals = isQuick ? refusals + 1 : 0;
         // One failure proves nothing: an outage may have ended just after it.
         const isLate = failures > 1 && elapsed >= lockTtl * SUBSTITUTE_AFTER;
-        if (refusals >= MAX_REFUSALS || isLate) recorded = await write(completion.substitute);
+        if (refusals >= MAX_REFUSALS || isLate) recorded = await write(completion.substitute());
       }
       const timeout = recorded === TAKEN_OVER ? Math.max(lockTtl, wait) : lockTtl;
-      if (typeof recorded === 'string' || this.#ended || elapsed >= timeout) {
+      if (recorded !== undefined && recorded !== TAKEN_OVER) {
         this.#end();
-        if (typeof recorded === 'string') return recorded;
+        return recorded;
+      }
+      if (this.#ended || elapsed >= timeout) {
+        this.#end();
         this.#reportDuplicate('notRecorded');
         return undefined;
       }
@@ -158,23 +182,29 @@ export class RecordLease implements Activity {
     );
   }
 
-  async #tryComplete(content: string, retain: number): Promise<string | typeof TAKEN_OVER | undefined> {
+  async #tryComplete(content: SealedOutcome, retain: number): Promise<Recorded | typeof TAKEN_OVER | undefined> {
     const { records, key } = this;
     const { owner, fingerprint, lockTtl } = this.call;
-    const complete = (): Promise<boolean> =>
-      records.complete(key, owner, content, retain).catch((error: unknown) => {
+    const send = (): Promise<boolean> => {
+      this.#sentAt = this.clock.now();
+      return records.complete(key, owner, content.text(), retain).catch((error: unknown) => {
         this.#unconfirmed.add(content);
         throw error;
       });
+    };
+    const complete = (): Promise<boolean> => this.writes.run(content, send);
+    this.#sentAt = undefined;
     if (await complete()) return content;
     // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,
     // because another run can have the same result.
     this.#checkExpiry();
     const found = await records.acquire(key, owner, fingerprint, lockTtl);
-    if (found.state !== 'completed' || !this.#unconfirmed.has(found.response)) this.#onLost();
+    const own = found.state === 'completed' && [...this.#unconfirmed].find((each) => each.text() === found.response);
+    if (own) return own;
+    this.#onLost();
     if (found.state === 'acquired') return (await complete()) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
-    return found.fingerprint === fingerprint ? (found.response as string) : undefined;
+    return found.fingerprint === fingerprint && typeof found.response === 'string' ? found.response : undefined;
   }
 
   /** Tests the store with a renewal, which writes to the same record. */

@@ -61,11 +61,12 @@ const NO_RESPONSE: Sent = { content: notReplayable('no response was sent') };
 
 /** One call of a handler. An interceptor that retries makes several for one request. */
 interface Attempt {
-  readonly execution: Execution;
+  /** Loses a delivered result when the response is sent, because that can then wait for its record. */
+  execution: Execution;
   /** Whether the interceptors received the outcome. Otherwise the response does not result from it. */
   delivered?: boolean;
   /** Ends the wait for the response. Absent for a replay, and if a response was sent while the handler ran. */
-  readonly giveUp?: () => Promise<void>;
+  readonly giveUp?: () => Promise<unknown>;
 }
 
 const handling = new AsyncContext<HttpResponse>();
@@ -150,7 +151,7 @@ async function executeAndRecord(
 ): Promise<Attempt> {
   let sent: Sent | undefined;
   // While the handler runs, the response is not delayed: the handler may be waiting for it.
-  let onSent = (content: Sent['content'], status: number): Promise<void> | undefined => {
+  let onSent = (content: Sent['content'], status: number): Promise<unknown> | undefined => {
     const byHandler = isInsideHandler(response);
     // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
     // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
@@ -168,16 +169,21 @@ async function executeAndRecord(
     // An error thrown after the handler has sent its whole response does not change what the client received.
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
-    await deferErrors(resultOf(final), settle(call, acquisition, final, sent));
+    const settled = settle(call, acquisition, final, sent);
+    // The response still refers to this variable, which has its body.
+    sent = undefined;
+    await deferErrors(resultOf(final), settled);
     return { execution: final };
   }
 
   const handlerStatus = response.statusCode;
   const grace = new WakeSignal({ clock: settings.clock });
-  let settled: Promise<void> | undefined;
-  const settleOnce = (outcome: Sent): Promise<void> => {
+  let settled: Promise<unknown> | undefined;
+  const settleOnce = (outcome: Sent): Promise<unknown> => {
     grace.notify();
-    return (settled ??= settle(call, acquisition, execution, outcome));
+    settled ??= settle(call, acquisition, attempt.execution, outcome);
+    if (attempt.delivered) attempt.execution = { ...attempt.execution, outcome: { result: undefined } };
+    return settled;
   };
   const giveUp = () => settleOnce(NO_RESPONSE);
   const attempt: Attempt = { execution, giveUp };
@@ -191,8 +197,8 @@ async function executeAndRecord(
   return attempt;
 }
 
-/** Records the response, or frees the key. */
-async function settle(call: RouteCall, acquisition: Acquisition, execution: Execution, sent: Sent): Promise<void> {
+/** Records the response, or frees the key. It is not async, which would keep the result and the body until the reply. */
+function settle(call: RouteCall, acquisition: Acquisition, execution: Execution, sent: Sent): Promise<unknown> {
   const { state, outcome } = execution;
   const { content, status } = sent;
   const ending = endingOf(execution, sent);
@@ -202,7 +208,7 @@ async function settle(call: RouteCall, acquisition: Acquisition, execution: Exec
     ending === 'late-failure'
       ? notReplayable(`the request failed with status ${status} after the handler had completed`)
       : content;
-  await acquisition.prepare(stored)();
+  return acquisition.prepare(stored)();
 }
 
 /**

@@ -32,52 +32,67 @@ export function describeNonData(value: unknown): string | undefined {
   return BUILT_IN.test(type) && typeOf(value) !== 'Object' ? undefined : `an instance of ${type}`;
 }
 
-/** Returns the path of a part of `value` that is not plain data, and its kind, such as `'an instance of Order'`. */
-export function findNonData(
-  value: unknown,
-  path: string,
-): { readonly path: string; readonly kind: string } | undefined {
-  for (const part of partsOf(value, path)) {
-    const kind = describeNonData(part.value);
-    if (kind !== undefined) return { path: part.path, kind };
-  }
-  return undefined;
+/** A part of a value that is not plain data. */
+export interface NonData {
+  readonly path: string;
+  /** Such as `'an instance of Order'`. */
+  readonly kind: string;
+}
+
+/** An object whose members are being visited. */
+interface Level {
+  readonly members: Readonly<Record<string, unknown>>;
+  /** Those of an array are listed only after its elements, because that is slow, and the walk may end before. */
+  names: readonly string[] | undefined;
+  visited: number;
 }
 
 /**
- * Returns the size of plain data in bytes: that of its binary data, and of its other values and its property names as
- * UTF-8.
+ * Measures a value, until it finds a part that is not plain data, or the size exceeds `maxSize`. The size is in bytes:
+ * that of the binary data, and of the other values and the property names as UTF-8. The members of an object are
+ * visited once, however often it is referenced.
  */
-export function sizeOf(data: unknown): number {
-  let size = 0;
-  for (const { name, value } of partsOf(data, '')) {
-    const isContainer = typeof value === 'object' && value !== null && !types.isDate(value) && !types.isRegExp(value);
-    // eslint-disable-next-line @typescript-eslint/no-base-to-string -- other objects are containers
-    const own = isContainer ? (bytesOf(value)?.length ?? 0) : Buffer.byteLength(String(value));
-    // The added byte keeps a list of empty values from being free.
-    size += Buffer.byteLength(name) + own + 1;
-  }
-  return size;
-}
-
-interface Part {
-  readonly path: string;
-  /** The name of the property, or `''` for an element. */
-  readonly name: string;
-  readonly value: unknown;
-}
-
-/** Yields a value and everything in it. The members of an object are visited once, however often it is referenced. */
-function* partsOf(root: unknown, rootPath: string): Generator<Part> {
+export function examine(root: unknown, path: string, maxSize = Infinity): { size: number; nonData?: NonData } {
   const seen = new Set<object>();
-  const parts: Part[] = [{ path: rootPath, name: '', value: root }];
-  for (const part of parts) {
-    yield part;
-    const { path, value } = part;
-    if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || seen.has(value)) continue;
-    seen.add(value);
-    const members = types.isMap(value) || types.isSet(value) ? [...value] : value;
-    for (const [name, member] of Object.entries(members))
-      parts.push({ path: `${path}.${name}`, name: Array.isArray(members) ? '' : name, value: member });
+  const levels: Level[] = [];
+  let size = 0;
+  for (let value = root; ;) {
+    const kind = describeNonData(value);
+    if (kind !== undefined) {
+      const steps = levels.map(({ names, visited }) => names?.[visited - 1] ?? visited - 1);
+      return { size, nonData: { path: [path, ...steps].join('.'), kind } };
+    }
+    // The added byte keeps a list of empty values from being free.
+    size += ownSizeOf(value) + 1;
+    if (size > maxSize) return { size };
+    if (typeof value === 'object' && value !== null && !ArrayBuffer.isView(value) && !seen.has(value)) {
+      seen.add(value);
+      const members = types.isMap(value) || types.isSet(value) ? [...value] : value;
+      levels.push({ members: members as Level['members'], names: undefined, visited: 0 });
+    }
+    let [level, name] = [levels.at(-1), undefined as string | number | undefined];
+    for (; level !== undefined && (name = nextNameOf(level)) === undefined; level = levels.at(-1)) levels.pop();
+    if (level === undefined || name === undefined) return { size };
+    if (!Array.isArray(level.members)) size += Buffer.byteLength(name as string);
+    value = level.members[name];
   }
 }
+
+function nextNameOf(level: Level): string | number | undefined {
+  const { members } = level;
+  const index = level.visited++;
+  if (level.names === undefined && Array.isArray(members) && index in members) return index;
+  return (level.names ??= Object.keys(members))[index];
+}
+
+function ownSizeOf(value: unknown): number {
+  const isContainer = typeof value === 'object' && value !== null && !types.isDate(value) && !types.isRegExp(value);
+  // eslint-disable-next-line @typescript-eslint/no-base-to-string -- other objects are containers
+  return isContainer ? (bytesOf(value)?.length ?? 0) : Buffer.byteLength(String(value));
+}
+
+/** Returns the first part of `value` that is not plain data. */
+export const findNonData = (value: unknown, path: string): NonData | undefined => examine(value, path).nonData;
+
+/** Returns the size of plain data, as {@link examine} counts it. */
+export const sizeOf = (data: unknown): number => examine(data, '').size;

@@ -2,6 +2,7 @@ import { onAbort } from './cancellation.js';
 import { Backlog, type Queued } from './fifo.js';
 
 interface QueuedRequest extends Queued<QueuedRequest> {
+  readonly weight: number;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -45,10 +46,12 @@ export class Throttle {
 
   /**
    * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
+   *
+   * @param weight how much of the limit it takes. It may exceed what is left, so that no request is too large
    */
-  async run<T>(signal: AbortSignal | undefined, request: () => Promise<T>): Promise<T> {
-    if (this.#inFlight < this.limit) this.#inFlight += 1;
-    else await this.#turn(signal);
+  async run<T>(signal: AbortSignal | undefined, request: () => Promise<T>, weight = 1): Promise<T> {
+    if (this.#inFlight < this.limit) this.#inFlight += weight;
+    else await this.#turn(signal, weight);
     try {
       return await request();
     } catch (error) {
@@ -58,17 +61,17 @@ export class Throttle {
     } finally {
       // In an ordered queue that grows slowly, callers give up in flight long before one does in the queue.
       if (signal && hasGivenUp(signal)) this.#isOverloaded = true;
-      const next = this.#next();
-      if (next) next.resolve();
-      else this.#inFlight -= 1;
+      this.#inFlight -= weight;
+      for (let next; this.#inFlight < this.limit && (next = this.#next()); next.resolve())
+        this.#inFlight += next.weight;
     }
   }
 
-  #turn(signal: AbortSignal | undefined): Promise<void> {
+  #turn(signal: AbortSignal | undefined, weight: number): Promise<void> {
     signal?.throwIfAborted();
     let stopListening: (() => void) | undefined;
     return new Promise<void>((resolve, reject) => {
-      const turn: QueuedRequest = { resolve, reject };
+      const turn: QueuedRequest = { weight, resolve, reject };
       if (this.#queue.length === 0) this.#isOverloaded = false;
       this.#queue.push(turn);
       const leave = (): void => {

@@ -88,7 +88,7 @@ function sharedRecords(): [RecordStore, RecordStore] {
 
 async function write(records: RecordStore, key: string, outcome: object = { kind: 'result', data: 1 }): Promise<void> {
   await records.acquire(key, 'owner', '', HOUR);
-  await records.complete(key, 'owner', new RecordCodec(undefined).encode(outcome as never, key), HOUR);
+  await records.complete(key, 'owner', new RecordCodec(undefined).seal(outcome as never, key).text(), HOUR);
 }
 
 const completed = (key: string, operation: string, result: unknown) => ({

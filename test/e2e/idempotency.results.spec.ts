@@ -26,6 +26,7 @@ import {
 import { LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { Gate, nextTurn } from '../support/time.js';
 
 // What a repeated call receives, and which calls count as repeats.
 const closing: (() => Promise<void>)[] = [];
@@ -106,6 +107,56 @@ describe('a stored result', () => {
     const result = { text: `${'x'.repeat(600)}€` };
     await idempotency.run('k', () => result);
     expect(await idempotency.run<unknown>('k', () => 'again')).toEqual(result);
+  });
+
+  it('is refused without reading all of it if it is far above maxSize', async () => {
+    const idempotency = await service({ maxSize: 1_000 });
+    const get = jest.fn(() => 'a name');
+    const rows = Array.from({ length: 10_000 }, () => Object.defineProperty({}, 'name', { get, enumerable: true }));
+    await idempotency.run('k', () => rows);
+    expect(get.mock.calls.length).toBeLessThan(100);
+    await expect(idempotency.run('k', () => rows)).rejects.toMatchObject({ code: 'IDEMPOTENCY_NOT_REPLAYABLE' });
+  });
+
+  it.each([
+    ['result.5', Object.assign([1], { 5: new User('ann') })],
+    ['result.extra', Object.assign([1], { extra: new User('ann') })],
+  ])('is examined behind the elements of an array, at %s', async (path, result) => {
+    const idempotency = await service();
+    await idempotency.run('k', () => result);
+    await expect(idempotency.run('k', () => result)).rejects.toMatchObject({ detail: expect.stringContaining(path) });
+  });
+
+  it('waits for its turn if many large ones are being written', async () => {
+    const records = memoryRecords();
+    const complete = records.complete.bind(records);
+    let [inFlight, most] = [0, 0];
+    records.complete = async (...args) => {
+      most = Math.max(most, (inFlight += 1));
+      await nextTurn();
+      inFlight -= 1;
+      return complete(...args);
+    };
+    const idempotency = await service({ records });
+    const runAll = (result: string) =>
+      Promise.all(Array.from({ length: 20 }, async (_, id) => (await idempotency.run(`${id}`, () => result)).length));
+    expect(await runAll('x'.repeat(900_000))).toEqual(await runAll('again'));
+    expect(most).toBe(4);
+  });
+
+  it('is written at once if it is small, while the store is busy with large ones', async () => {
+    const [records, busy] = [memoryRecords(), new Gate()];
+    const complete = records.complete.bind(records);
+    records.complete = async (...args) => {
+      if (args[0] !== 'small') await busy.pass();
+      return complete(...args);
+    };
+    const idempotency = await service({ records });
+    const large = Array.from({ length: 10 }, (_, id) => idempotency.run(`${id}`, () => 'x'.repeat(900_000)));
+    await busy.reached.then(nextTurn);
+    expect(await idempotency.run('small', () => 1)).toBe(1);
+    busy.open();
+    await Promise.all(large);
   });
 
   it('is subject to maxSize if it is an exception', async () => {

@@ -248,7 +248,7 @@ describe('the commands for records', () => {
   async function write(key: string, outcome: object, codec = new RecordCodec(undefined)): Promise<void> {
     await records.forget!(key);
     await records.acquire(key, 'owner', 'digest', 600_000);
-    await records.complete(key, 'owner', codec.encode(outcome as never, key), 600_000);
+    await records.complete(key, 'owner', codec.seal(outcome as never, key).text(), 600_000);
   }
 
   it('show a record, and forget it after its key was typed', async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { Throttle } from '../../lib/utils/throttle.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
-import { nextTurn } from '../support/time.js';
+import { Gate, nextTurn } from '../support/time.js';
 
 /** Starts `count` requests on a throttle that admits two. */
 function start(count: number, throttle = new Throttle(2)) {
@@ -43,6 +43,23 @@ test("does not fail them with another caller's cancellation", async () => {
   requests[0]!.settle('gone');
   await nextTurn();
   expect(sent).toEqual([0, 1, 2]);
+});
+
+test('admits requests by weight, and one that is above the limit', async () => {
+  const [throttle, sent] = [new Throttle(10), [] as number[]];
+  const large = new Gate();
+  const requests = [25, 4, 4, 4, 4].map((weight, index) =>
+    throttle.run(
+      undefined,
+      () => (sent.push(index), index === 0 ? large.pass() : new Promise(() => undefined)),
+      weight,
+    ),
+  );
+  expect(sent).toEqual([0]);
+  large.open();
+  await requests[0];
+  await nextTurn();
+  expect(sent).toEqual([0, 4, 3, 2]);
 });
 
 describe('an ordered throttle', () => {

@@ -82,7 +82,12 @@ function handle(
 
   const pass = { interceptor, outer, request, scope, relay };
   Reflect.defineProperty(context, LATEST_PASS, { value: pass, configurable: true });
-  passes.run(pass, () => request.run(() => scope.open(() => relay.start(next.handle()))));
+  enter(pass, next);
+}
+
+/** Separate from `handle()`, whose closures outlive the pass. They must not keep `next`, which refers to the result. */
+function enter(pass: Pass, next: CallHandler): void {
+  passes.run(pass, () => pass.request.run(() => pass.scope.open(() => pass.relay.start(next.handle()))));
 }
 
 function whenToUnsubscribe(scope: LockScope, context: ExecutionContext): RelayOptions['unsubscribe'] {

@@ -28,13 +28,15 @@ export class Relay {
   #hasEnded = false;
 
   constructor(
-    private readonly subscriber: Subscriber<unknown>,
+    /** `undefined` once it is closed. It refers to the result, and the relay can outlive that in an async context. */
+    private subscriber: Subscriber<unknown> | undefined,
     private readonly options: RelayOptions,
   ) {}
 
   start(source: Observable<unknown>): void {
-    const { subscriber, options } = this;
-    subscriber.add(() => {
+    const { options } = this;
+    this.subscriber?.add(() => {
+      this.subscriber = undefined;
       if (this.#hasEnded) return;
       options.onAbandoned?.();
       if (options.unsubscribe === 'immediately') this.#complete();
@@ -44,7 +46,7 @@ export class Relay {
     const values = source.pipe(
       takeWhile((value) => {
         this.#next(value);
-        return !subscriber.closed || options.unsubscribe === 'never';
+        return this.subscriber !== undefined || options.unsubscribe === 'never';
       }),
     );
     this.#subscription.add(
@@ -78,10 +80,10 @@ export class Relay {
     if (!this.#end()) return;
     const complete = (): void => {
       this.#flush();
-      this.subscriber.complete();
+      this.subscriber?.complete();
     };
     const released = this.#promise ? this.#releaseAfter(this.#promise) : this.#release(this.#pending?.value);
-    if (this.#promise && this.#pending && !this.subscriber.closed) {
+    if (this.#promise && this.#pending && this.subscriber) {
       // Outer interceptors receive a promise at once, as they do without a lock.
       this.#pending = { value: released };
       complete();
@@ -90,8 +92,8 @@ export class Relay {
   }
 
   #error(error: unknown): void {
-    if (this.subscriber.closed) this.options.onUndelivered(error);
-    else this.subscriber.error(error);
+    if (this.subscriber) this.subscriber.error(error);
+    else this.options.onUndelivered(error);
   }
 
   async #releaseAfter(promise: Promise<unknown>): Promise<unknown> {
@@ -122,6 +124,6 @@ export class Relay {
   #flush(): void {
     const pending = this.#pending;
     this.#pending = undefined;
-    if (pending !== undefined) this.subscriber.next(pending.value);
+    if (pending !== undefined) this.subscriber?.next(pending.value);
   }
 }

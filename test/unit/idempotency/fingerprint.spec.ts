@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
+import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { fingerprintOf } from '../../../lib/core/fingerprint.js';
@@ -138,6 +139,13 @@ describe('a fingerprint', () => {
   it('distinguishes holes and named properties in arrays, at a cost that does not depend on their length', () => {
     const arrays = [[undefined], new Array(1), new Array(2 ** 32 - 1), Object.assign(new Array(1), { extra: 1 }), []];
     expect(new Set(arrays.map(fingerprint)).size).toBe(arrays.length);
+  });
+
+  it('has the stored format for data that is hashed in parts', () => {
+    const digestOf = (text: string): string => createHash('sha256').update(text).digest('hex');
+    const items = Array.from({ length: 20_000 }, (_, index) => `😀${index}`);
+    const inner = digestOf(`Array(${items.map((item) => JSON.stringify(item)).join()})`);
+    expect(fingerprint(items)).toBe(digestOf(`Array(#${inner})`));
   });
 
   it('accepts any depth', () => {
