@@ -164,6 +164,25 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await user.send('FLUSHALL');
   });
 
+  it('batches concurrent inspections, of which each claim that loses makes one', async () => {
+    const user = await connect(family, { url: server.url });
+    const store = storeOf(user);
+    await store.open();
+    const keys = Array.from({ length: 30 }, (_, index) => `inspected:${index}`);
+    const holds = await Promise.all(keys.map((key) => take(store, key)));
+    await user.send('LPUSH', '{lock::overwritten}', 'a list');
+    await user.send('CONFIG', 'RESETSTAT');
+    const results = await Promise.allSettled([...keys, 'overwritten', 'free'].map((key) => store.inspect!(key)));
+    expect(results).toMatchObject([
+      ...holds.map(({ owner, fence }) => ({ value: { owner, fence, waiters: 0 } })),
+      { reason: { message: expect.stringContaining('WRONGTYPE') } },
+      { status: 'fulfilled', value: undefined },
+    ]);
+    // The first call is sent alone.
+    expect(String(await user.send('INFO', 'commandstats'))).toContain('cmdstat_evalsha:calls=2,');
+    await user.send('FLUSHALL');
+  });
+
   it('is unaffected by a flush of the script cache', async () => {
     const user = await connect(family, { url: server.url });
     const store = storeOf(user);

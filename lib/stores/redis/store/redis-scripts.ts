@@ -1,6 +1,6 @@
 import type { HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
 import { batchOf } from '../client/redis-batches.js';
-import { flagOf, flagsOf, integerOf, listOf, script, textOf } from '../client/redis-script.js';
+import { flagOf, flagsOf, integerOf, listOf, script, textOf, type RedisScript } from '../client/redis-script.js';
 import { admission, lockValue, nextFence, serverTime, sharedHolders, waiterQueue } from './script-includes.js';
 
 // Exclusive locks. Lua creates each function at every run, so these scripts include the queue only where they need it.
@@ -100,30 +100,6 @@ export const releaseScript = script(
 );
 
 /**
- * Runs acquisitions and releases. Only the first fencing token is read from the server's clock; later ones increment
- * it.
- */
-export const lockBatch = batchOf([acquireScript, releaseScript], {
-  before: `${serverTime}${nextFence}${lockValue}
-local read_fence = next_fence
-local counter, first_fence, last_fence
-next_fence = function(key)
-  if last_fence then
-    last_fence = last_fence + 1
-  else
-    counter, first_fence = key, select(2, read_fence(key))
-    last_fence = first_fence
-  end
-  return string.format('%.0f', last_fence), last_fence
-end`,
-  sourceOf: (member) => (member === acquireScript ? acquireBody : releaseBody),
-  after: `
-if last_fence ~= first_fence then
-  redis.call('SET', counter, string.format('%.0f', last_fence))
-end`,
-});
-
-/**
  * Gives the lock to a new owner, if the expected owner has it.
  *
  * KEYS: 1 lock · 2 fence counter
@@ -180,11 +156,7 @@ function inspectReply(reply: unknown): StoreInspection | 'shared' | undefined {
  * KEYS: 1 lock · 2 queue
  * Returns: {value, remaining ms, queue length, server time in seconds, µs}, or nil if the lock is free.
  */
-export const inspectScript = script(
-  'inspect',
-  inspectReply,
-  serverTime,
-  `
+const inspectBody = `
 local value = redis.call('GET', KEYS[1])
 if not value then
   return nil
@@ -193,8 +165,39 @@ local remaining = redis.call('PTTL', KEYS[1])
 local waiters = redis.call('LLEN', KEYS[2])
 local time = server_time()
 return {value, remaining, waiters, time[1], time[2]}
-`,
-);
+`;
+export const inspectScript = script('inspect', inspectReply, serverTime, inspectBody);
+
+/** The scripts without the functions that a batch defines once. */
+const BATCHED_BODIES = new Map<RedisScript, string>([
+  [acquireScript, acquireBody],
+  [releaseScript, releaseBody],
+  [inspectScript, inspectBody],
+]);
+
+/**
+ * Runs acquisitions, releases and inspections. Only the first fencing token is read from the server's clock; later ones
+ * increment it.
+ */
+export const lockBatch = batchOf([...BATCHED_BODIES.keys()], {
+  before: `${serverTime}${nextFence}${lockValue}
+local read_fence = next_fence
+local counter, first_fence, last_fence
+next_fence = function(key)
+  if last_fence then
+    last_fence = last_fence + 1
+  else
+    counter, first_fence = key, select(2, read_fence(key))
+    last_fence = first_fence
+  end
+  return string.format('%.0f', last_fence), last_fence
+end`,
+  sourceOf: (member) => BATCHED_BODIES.get(member) ?? member.source,
+  after: `
+if last_fence ~= first_fence then
+  redis.call('SET', counter, string.format('%.0f', last_fence))
+end`,
+});
 
 // Shared locks and permits.
 
