@@ -3,6 +3,7 @@ import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { BlockedKeys } from '../../common/blocked-keys.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
@@ -13,7 +14,6 @@ import { parameters, type RunSql, type Statement } from '../statement.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
 import { Batcher } from './batcher.js';
-import { BlockedKeys } from './blocked-keys.js';
 import { holderOf, inspectShared, storedLimit } from './holder-list.js';
 import type { HashedAcquisition, HashedOwner, HolderDialect, LockDialect } from './lock-dialect.js';
 import type {

@@ -2,7 +2,7 @@ import { NOW, ON_PRIMARY, placeholders, WITHOUT_SAFE_UPDATES } from '../../../sq
 import { readBigint, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { groupBy } from '../../../utils/in-chunks.js';
-import { BatchDeclined } from '../locks/batcher.js';
+import { BatchDeclined } from '../../common/batcher.js';
 import type { HashedAcquisition, HashedOwner, LockBatches } from '../locks/lock-dialect.js';
 import { parameters, statement, type RunSql } from '../statement.js';
 import { isLockedRow, isRowError } from './mysql-errors.js';
