@@ -39,11 +39,13 @@ test.each<[string, (url: string) => MongodbOptions]>([
   const [renewals, ...outcomes] = await Promise.allSettled([
     store.renew!([{ hold, ttl: NEVER }]),
     store.acquire(request('unconfirmed')),
+    // These go in a batch.
+    ...Array.from({ length: 20 }, () => store.acquire(request(randomUUID()))),
     released.release(),
     records.acquire('unconfirmed', 'owner', '', NEVER),
     records.complete('running', 'owner', 1, NEVER),
   ]);
-  expect(outcomes).toMatchObject(Array(4).fill({ status: 'rejected', reason: { retryable: true, unsent: false } }));
+  expect(outcomes).toMatchObject(Array(24).fill({ status: 'rejected', reason: { retryable: true, unsent: false } }));
   expect(renewals).toMatchObject({ value: ['unknown'] });
 
   await server.restart();

@@ -39,11 +39,13 @@ test.each<[string, (url: string) => MongodbOptions]>([
   const unconfirmed = request(randomUUID(), { ttl: NEVER });
   const outcomes = await Promise.allSettled([
     store.acquire(unconfirmed),
+    // These go in a batch.
+    ...Array.from({ length: 20 }, () => store.acquire(request(randomUUID()))),
     released.release(),
     records.acquire(randomUUID(), 'owner', '', NEVER),
     records.complete(hold.key, 'owner', 1, NEVER),
   ]);
-  expect(outcomes.map(({ status }) => status)).toEqual(Array(4).fill('rejected'));
+  expect(outcomes.map(({ status }) => status)).toEqual(Array(24).fill('rejected'));
   await Promise.all([
     // A retry is not sent until the failed acquisition has been cancelled, which needs a majority too.
     expect(store.acquire(unconfirmed)).rejects.toMatchObject({ retryable: true, unsent: true }),

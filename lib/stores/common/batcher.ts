@@ -35,7 +35,7 @@ interface BatchOperation<Call, Result, Run> {
          */
         send(run: Run, calls: readonly Call[]): Promise<readonly (Result | undefined)[]>;
         /** Whether the statement was rolled back for a reason that may concern only one of its keys. */
-        isKeyError(error: unknown): boolean;
+        isKeyError?(error: unknown): boolean;
       }
     | undefined;
 }
@@ -104,7 +104,7 @@ export class Batcher<Call extends { readonly key: string }, Result, Run> {
     } catch (error) {
       if (this.#open === batch) this.#open = undefined;
       if (error instanceof BatchDeclined) for (const pending of batch.values()) this.#sendApart([pending]);
-      else if (batch.size > 1 && this.operation.many?.isKeyError(error)) this.#split([...batch.values()]);
+      else if (batch.size > 1 && this.operation.many?.isKeyError?.(error)) this.#split([...batch.values()]);
       else for (const { reject } of batch.values()) reject(error);
     } finally {
       this.#inFlight -= 1;

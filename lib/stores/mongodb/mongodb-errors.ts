@@ -45,6 +45,12 @@ export function serverCodeOf(error: unknown): number | undefined {
   return typeof code === 'number' ? code : undefined;
 }
 
+/** Whether the result of {@link commandError} says that the server has refused single writes of a bulk. */
+export function hasWriteErrors(error: unknown): boolean {
+  const { writeErrors } = Object((Object(error) as Partial<Error>).cause) as { readonly writeErrors?: unknown };
+  return Array.isArray(writeErrors) && writeErrors.length > 0;
+}
+
 /** Converts the error of a command. */
 export function commandError(cause: unknown, settings: MongodbSettings): LockStoreError {
   const { database } = settings;

@@ -19,6 +19,7 @@ import {
 } from '../../core/contract/index.js';
 import { jitter } from '../../utils/backoff.js';
 import { LeaseHold, renewLeases, type LeaseRequest } from '../common/lease-hold.js';
+import { LeaseBatches } from './lease-batches.js';
 import {
   IS_LIVE,
   isHeldBy,
@@ -110,6 +111,7 @@ class MongodbStore implements LockStore {
   };
   readonly description: string;
   readonly #leases: LeaseCollection<LockDocument>;
+  readonly #batches: LeaseBatches<LockDocument>;
 
   constructor(settings: MongodbSettings) {
     this.description = settings.description;
@@ -118,6 +120,7 @@ class MongodbStore implements LockStore {
       projection: PROJECTION,
       probe: (request) => acquisitionOf({ ...request, label: '', wait: true }),
     });
+    this.#batches = new LeaseBatches(this.#leases);
   }
 
   open(onRetry?: RetryListener): Promise<void> {
@@ -125,7 +128,7 @@ class MongodbStore implements LockStore {
   }
 
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
-    const { acquired, found, start } = await this.#leases.acquire(acquisitionOf(request), request.signal);
+    const { acquired, found, start } = await this.#batches.acquire(acquisitionOf(request), request.signal);
     if (acquired) return { acquired, hold: this.#holdOf(request, found, start) };
     const holder = inspectionOf(found);
     const position = found.waiters.findIndex(({ owner }) => owner === request.owner);
@@ -140,7 +143,7 @@ class MongodbStore implements LockStore {
   }
 
   release(key: string, owner: string): Promise<boolean> {
-    return this.#leases.update({ key, condition: isHeldBy(owner), fields: NO_LEASE });
+    return this.#batches.release(key, owner);
   }
 
   async abandon(key: string, owner: string): Promise<void> {

@@ -33,13 +33,15 @@ export function releaseAll(holds: readonly StoreHold[]): Promise<boolean[]> {
 
 /** @param fixture its `enqueue` adds a waiter to a key whose lease has expired */
 export function batchCases({ open, expire, enqueue }: Fixture & { readonly enqueue: (key: string) => unknown }): void {
-  it('gives each key of a batch its own token, above all earlier ones', async () => {
+  it('gives each key of a batch a token above the earlier ones', async () => {
     const store = await open();
     const keys = newKeys(20);
     const first = await takeAll(store, keys);
     await releaseAll(first);
     const second = await takeAll(store, keys);
 
+    expect(second.filter(({ fence }, index) => fence! <= first[index]!.fence!)).toEqual([]);
+    if (store.guarantees.fencing !== 'global') return;
     expect(new Set([...first, ...second].map(({ fence }) => fence)).size).toBe(40);
     expect(second.every(({ fence }) => first.every((earlier) => fence! > earlier.fence!))).toBe(true);
   });

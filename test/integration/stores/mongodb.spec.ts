@@ -266,10 +266,11 @@ it('a burst stays within maxPoolSize of url, and an acquisition whose caller has
     store.acquire(request(prefix + String(index), { signal: controller.signal })).catch((error: unknown) => error),
   );
   controller.abort();
-  const [first, second, ...queued] = await Promise.all(burst);
-  expect([first, second]).toMatchObject([{ acquired: true }, { acquired: true }]);
-  expect(queued).toMatchObject(Array(48).fill({ unsent: true }));
-  expect(await store.list!({ prefix, limit: 50 })).toHaveLength(2);
+  const [first, ...queued] = await Promise.all(burst);
+  expect(first).toMatchObject({ acquired: true });
+  expect(queued).toMatchObject(Array(49).fill({ unsent: true }));
+  expect(await store.list!({ prefix, limit: 50 })).toHaveLength(1);
+  await Promise.all(Array.from({ length: 1_000 }, () => take(store, randomUUID())));
   // Two more monitor the server.
   expect(proxy.connections).toBeLessThanOrEqual(2 + 2);
 });
