@@ -8,6 +8,8 @@ import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 const MAX_INLINE_LENGTH = 256;
 /** A longer encoding is hashed in parts, so that it is never in memory as a whole. */
 const MAX_BUFFERED_LENGTH = 16_384;
+/** Most strings have only printable ASCII, and quoting them is much faster than `JSON.stringify()`. */
+const MAY_NEED_ESCAPE = /[^ !#-[\]-~]/;
 
 /** An object whose members are being encoded. */
 interface Container {
@@ -85,7 +87,7 @@ export function fingerprintOf(data: unknown, callSite: string): string {
 const digestOf = (data: string | Uint8Array): string => createHash('sha256').update(data).digest('hex');
 
 function encodePrimitive(value: unknown): string {
-  if (typeof value === 'string') return JSON.stringify(value);
+  if (typeof value === 'string') return MAY_NEED_ESCAPE.test(value) ? JSON.stringify(value) : `"${value}"`;
   if (typeof value === 'bigint') return `${value}n`;
   return Object.is(value, -0) ? '-0' : String(value);
 }

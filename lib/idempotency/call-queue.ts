@@ -256,7 +256,7 @@ export class CallQueue {
       return;
     }
     this.#remove(waiter);
-    const ended = new Promise<void>((end) => waiter.resolve({ ...grant, end }));
+    const ended = new Promise<void>((end) => waiter.resolve({ end, ...grant }));
     this.#setRunning(waiter.call.fingerprint);
     this.#isRunningHere = true;
     await ended;

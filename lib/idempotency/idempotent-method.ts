@@ -117,15 +117,16 @@ export function wrap(
         ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ...lease }, body)
         : body();
     const call: IdempotentCall = {
-      ...identity,
       options,
       callSite,
       args,
       minDefaultWait: minDefaultWaitOf(this as object, idempotent),
       hasClientLeft: current && isAwaitedOverHttp(current) ? () => current.hasLostCaller : undefined,
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
+      // Last, because V8 is much slower at adding properties after a spread.
+      ...identity,
     };
-    if (current && response) return runRequest(runtime, { ...call, recordsRefusals: hasHeaderKey }, current, response);
+    if (current && response) return runRequest(runtime, { recordsRefusals: hasHeaderKey, ...call }, current, response);
     if (lockScope === undefined) return runtime.run(call);
     return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };

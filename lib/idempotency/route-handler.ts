@@ -121,7 +121,7 @@ async function replayOrExecute(
     check();
     return () => stops.forEach((stop) => stop());
   };
-  const found = await runtime.acquire({ ...call, cancellation });
+  const found = await runtime.acquire({ cancellation, ...call });
   if (found.kind === 'response') {
     runtime.report('replayed', call);
     replaceResponse(response, found);
@@ -203,7 +203,7 @@ function settle(call: RouteCall, acquisition: Acquisition, execution: Execution,
   const { content, status } = sent;
   const ending = endingOf(execution, sent);
   const isFinal = ending === 'refusal' ? call.recordsRefusals : ending !== 'failure';
-  if (state === 'skipped' || !acquisition.shouldRecord({ ...outcome, status }, isFinal)) return acquisition.release();
+  if (state === 'skipped' || !acquisition.shouldRecord({ status, ...outcome }, isFinal)) return acquisition.release();
   const stored =
     ending === 'late-failure'
       ? notReplayable(`the request failed with status ${status} after the handler had completed`)
