@@ -1,5 +1,6 @@
 import { LockStoreError } from '../../../core/errors/index.js';
 import {
+  bytes,
   CLOCK,
   EPOCH,
   MEDIUMTEXT_BYTES,
@@ -15,8 +16,10 @@ import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
 import type { HolderUpdate } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type SqlResult } from '../statement.js';
 
-/** An update reports each of its owners in one bit of the insert id, which mysql2 reads as a number. */
-const MAX_UPDATES = 50;
+/** How many owners an update can report on one by one, each in a bit of an insert id that mysql2 reads as a number. */
+const MAX_REPORTED = 50;
+/** The server searches the owners of an update for each holder. */
+const MAX_UPDATES = 500;
 /** The insert id of a join whose list would be too long. No token is that small. */
 const TOO_LONG = 1n;
 /** The margin is for the spaces that MySQL adds to an entry when it rewrites the list. */
@@ -36,13 +39,16 @@ const LIST = `IF(holders LIKE '[_%]' AND JSON_VALID(holders), ${text('holders')}
 const ENTRY = text(`COALESCE(listed.entry, JSON_EXTRACT(${LIST}, CONCAT('$[', listed.place - 1, ']')))`);
 const KNOWN = `(${ENTRY} REGEXP '${ENTRY_START}' AND JSON_LENGTH(${ENTRY}) = 5)`;
 const field = (index: number): string => `CAST(JSON_EXTRACT(${ENTRY}, '$[${index}]') AS DECIMAL(30))`;
-const OWNER = `IF(${KNOWN}, SUBSTRING_INDEX(SUBSTRING_INDEX(${ENTRY}, '"', 2), '"', -1), '')`;
+/** The position of the entry's owner in `@owners`, from 1. It is 0 for any other entry. */
+const PLACE = `IF(${KNOWN}, (LOCATE(${bytes(`SUBSTRING_INDEX(${ENTRY}, ',', 1)`)}, @owners) + 34) DIV 35, 0)`;
 const LIMIT = `IF(${KNOWN}, ${field(1)}, 1)`;
 const UNTIL = `IF(${KNOWN}, ${field(3)}, ${milliseconds(EPOCH, 'expires_at')})`;
 const UNEXPIRED_ENTRIES = `
   FROM JSON_TABLE(${LIST}, '$[*]' COLUMNS (place FOR ORDINALITY, entry JSON PATH '$')) AS listed
   WHERE IF(${KNOWN}, ${field(3)} > ${NOW_MS}, TRUE)`;
 const LIVE_ENTRIES = `${UNEXPIRED_ENTRIES} AND expires_at > ${NOW}`;
+/** Returns the value of `@owners`. An owner token has 32 characters. */
+const ownersOf = (owners: readonly HolderUpdate[]): string => owners.map(({ owner }) => `["${owner}"`).join('');
 const listOf = (entry: string): string => `GROUP_CONCAT(${entry} ORDER BY listed.place SEPARATOR ',')`;
 
 /**
@@ -65,16 +71,16 @@ export class MysqlHolders implements HolderDialect {
       count: joiners.length,
       smallest: limits.reduce((one, other) => Math.min(one, other)),
       ttl: joiners.reduce((longest, { ttl }) => Math.max(longest, Math.ceil(ttl)), 0),
-      owners: joiners.map(({ owner }) => owner).join(),
+      owners: ownersOf(joiners),
       entries: JSON.stringify(
         joiners.map(({ owner, limit, ttl, label }) => [`["${owner}",${limit},`, Math.ceil(ttl), label]),
       ),
     };
-    const others = `${LIVE_ENTRIES} AND FIND_IN_SET(${OWNER}, ${text('@owners')}) = 0`;
+    const others = `${LIVE_ENTRIES} AND ${PLACE} = 0`;
     // A limit of 0 is unlimited, and as a minimum it keeps readers and permits apart.
     const fits = `(SELECT COUNT(*) = 0 OR MAX(${LIMIT}) + @smallest = 0
       OR COUNT(*) + @count <= LEAST(MIN(${LIMIT}), @smallest) ${others})`;
-    const isTooLong = `expires_at > ${NOW} AND COALESCE(LENGTH(holders), 0) + @bytes > ${MAX_BYTES}`;
+    const isTooLong = `expires_at > ${NOW} AND COALESCE(LENGTH(holders), 0) + @size > ${MAX_BYTES}`;
     const [isFirstRow, isSecondRow] = ['VALUES(owner) = @version', `VALUES(expires_at) > ${EPOCH}`];
     const wins = `${isSecondRow} AND owner = @version`;
     const added = `(
@@ -84,7 +90,7 @@ export class MysqlHolders implements HolderDialect {
         label_json LONGTEXT CHARACTER SET utf8mb4 PATH '$[2]'
       )) AS given
     )`;
-    const bytes = Buffer.byteLength(values.entries) + 32 * joiners.length;
+    const size = Buffer.byteLength(values.entries) + 32 * joiners.length;
     const { insertId = 0n } = await send(
       run,
       `${withLongLists('INSERT')} INTO ${this.names.lock}
@@ -102,41 +108,52 @@ export class MysqlHolders implements HolderDialect {
         acquired_at = IF(${wins}, VALUES(acquired_at), acquired_at),
         holders = IF(${wins}, CONCAT('[', CONCAT_WS(',', (SELECT ${listOf(ENTRY)} ${others}), ${text('VALUES(holders)')}), ']'), holders),
         expires_at = IF(${wins}, GREATEST(expires_at, VALUES(expires_at)), expires_at)`,
-      { ...values, bytes },
+      { ...values, size },
     );
     if (insertId === TOO_LONG)
       throw new LockStoreError(`"${row.key}" has too many holders: their list would be too long`);
     return insertId === 0n ? undefined : insertId;
   }
 
-  async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]> {
+  /** A large batch is tried as a whole, which succeeds only if all of its owners are holders, and otherwise in parts. */
+  async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size = MAX_UPDATES): Promise<string[]> {
     const holders: string[] = [];
-    for (let from = 0; from < updates.length; from += MAX_UPDATES)
-      holders.push(...(await this.#update(run, id, updates.slice(from, from + MAX_UPDATES))));
+    for (let from = 0; from < updates.length; from += size) {
+      const chunk = updates.slice(from, from + size);
+      const found = await this.#update(run, id, chunk);
+      const isRefused = found.length === 0 && chunk.length > MAX_REPORTED;
+      holders.push(...(isRefused ? await this.update(run, id, chunk, MAX_REPORTED) : found));
+    }
     return holders;
   }
 
-  /** Bit n of the insert id is set if the nth owner was a holder, and bit 0 if there are other holders. */
+  /**
+   * Bit 0 of the insert id is set if there are other holders, and bit n if the nth owner was a holder. For a large
+   * batch, bit 1 stands for all owners.
+   */
   async #update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]> {
     const { lock } = this.names;
     const row = { id, version: newVersion() };
-    const place = `FIND_IN_SET(${OWNER}, ${text('@owners')})`;
-    // NULL for a release.
-    const renewed = `${NOW_MS} + CASE ${place} ${updates
-      .map(({ ttl }, index) => `WHEN ${index + 1} THEN ${ttl === undefined ? 'NULL' : Math.ceil(ttl)}`)
-      .join(' ')} END`;
-    const entry = `CASE WHEN ${place} = 0 THEN ${ENTRY}
-      WHEN ${renewed} IS NOT NULL THEN ${text(`JSON_REPLACE(${ENTRY}, '$[3]', ${renewed})`)} END`;
+    const isLarge = updates.length > MAX_REPORTED;
+    const report = isLarge
+      ? `2 * (SUM(${PLACE} > 0) = ${updates.length}) + (COUNT(*) > ${updates.length})`
+      : `BIT_OR(1 << ${PLACE})`;
+    // 0 for the other entries, and NULL for a release, which the aggregates skip.
+    const ttls = updates.map(({ ttl }) => (ttl === undefined ? 'NULL' : Math.ceil(ttl)));
+    const ttl = `CAST(ELT(${PLACE} + 1, 0, ${ttls.join()}) AS SIGNED)`;
+    const entry = `CASE SIGN(${ttl}) WHEN 0 THEN ${ENTRY}
+      WHEN 1 THEN ${text(`JSON_REPLACE(${ENTRY}, '$[3]', ${NOW_MS} + ${ttl})`)} END`;
+    const until = `CASE SIGN(${ttl}) WHEN 0 THEN ${UNTIL} WHEN 1 THEN ${NOW_MS} + ${ttl} END`;
     const { changes, insertId = 0n } = await send(
       run,
       `${withLongLists('UPDATE')} ${lock} SET owner = @version,
-        expires_at = ${timeOf(`(SELECT COALESCE(MAX(IF(${place} = 0, ${UNTIL}, ${renewed})), 0) ${LIVE_ENTRIES})`)},
+        expires_at = ${timeOf(`(SELECT COALESCE(MAX(${until}), 0) ${LIVE_ENTRIES})`)},
         holders = (SELECT CONCAT('[', ${listOf(entry)}, ']') ${UNEXPIRED_ENTRIES})
-      WHERE ${ON_PRIMARY} AND id = @id AND LAST_INSERT_ID((SELECT BIT_OR(1 << ${place}) ${LIVE_ENTRIES})) > 1`,
-      { ...row, owners: updates.map(({ owner }) => owner).join() },
+      WHERE ${ON_PRIMARY} AND id = @id AND LAST_INSERT_ID((SELECT COALESCE(${report}, 0) ${LIVE_ENTRIES})) > 1`,
+      { ...row, owners: ownersOf(updates) },
     );
     if (changes === 0) return [];
-    const found = updates.filter((_, index) => (insertId >> BigInt(index + 1)) % 2n === 1n);
+    const found = updates.filter((_, index) => isLarge || (insertId >> BigInt(index + 1)) % 2n === 1n);
     // The key is free by now. This only spares the sweep.
     if (insertId % 2n === 0n && found.every(({ ttl }) => ttl === undefined))
       await send(run, `DELETE FROM ${lock} WHERE id = @id AND owner = @version AND expires_at <= ${NOW}`, row).catch(
