@@ -601,6 +601,24 @@ if (hasServer('mysql')) {
     batchesChanges(createStore, setLastToken, ServerTable.prototype);
     servesDistantProcess(backend, (connection) => mysqlStore({ connection, ...PATIENT }));
     withdrawsOnBusyPool(() => mysqlStore({ connection: backend().url, ...PATIENT, pollInterval: '1m' }));
+
+    it('neither counts the ticket of a new holder, nor leaves it behind at the release', async () => {
+      const [store, key] = [await opened(createStore()), ownerToken()];
+      const { dequeue } = ServerTable.prototype;
+      jest.spyOn(ServerTable.prototype, 'dequeue').mockImplementation(async function (this: ServerTable, ...args) {
+        await sleep(300);
+        return dequeue.apply(this, args);
+      });
+      const writer = await take(store, key);
+      const waiter = request(store, key, modeOf(2));
+      await waiter.queued;
+      await writer.release();
+      const hold = await waiter.hold;
+
+      expect((await store.inspect(key))?.waiters).toBe(0);
+      await hold.release();
+      await take(store, key);
+    });
   });
 }
 

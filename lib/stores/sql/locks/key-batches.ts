@@ -7,34 +7,38 @@ interface Pending<Call, Result> {
   readonly reject: (error: unknown) => void;
 }
 
-/** Keeps one batch of calls in flight for each key. The calls that arrive meanwhile form its next batch. */
+interface Lane<Call, Result> {
+  readonly next: Pending<Call, Result>[];
+  inFlight: number;
+}
+
+/** Limits the batches of calls that are in flight for a key. The calls that arrive meanwhile form its next batch. */
 export class KeyBatches<Call, Result> {
-  /** The next batch of each key that has one in flight. */
-  readonly #next = new Map<string, Pending<Call, Result>[]>();
+  readonly #lanes = new Map<string, Lane<Call, Result>>();
 
   /** @param send returns the results in the order of the calls */
-  constructor(private readonly send: (key: string, calls: readonly Call[]) => Promise<readonly Result[]>) {}
+  constructor(
+    private readonly send: (key: string, calls: readonly Call[]) => Promise<readonly Result[]>,
+    private readonly maxInFlight = 1,
+  ) {}
 
   /** @param signal drops the call, unless its batch has started */
   run(key: string, call: Call, signal?: AbortSignal): Promise<Result> {
     return new Promise((resolve, reject) => {
-      (this.#next.get(key) ?? this.#open(key)).push({ call, signal, resolve, reject });
+      const lane = this.#lanes.get(key) ?? { next: [], inFlight: 0 };
+      this.#lanes.set(key, lane);
+      if (lane.next.push({ call, signal, resolve, reject }) > 1 || lane.inFlight === this.maxInFlight) return;
+      lane.inFlight += 1;
+      // Calls that are made together share a batch.
+      queueMicrotask(() => void this.#drain(key, lane));
     });
   }
 
-  #open(key: string): Pending<Call, Result>[] {
-    const next: Pending<Call, Result>[] = [];
-    this.#next.set(key, next);
-    // Calls that are made together share the first batch.
-    queueMicrotask(() => void this.#drain(key, next));
-    return next;
-  }
-
   /** Sends batches until none is left. Never rejects. */
-  async #drain(key: string, next: Pending<Call, Result>[]): Promise<void> {
-    while (next.length > 0) {
+  async #drain(key: string, lane: Lane<Call, Result>): Promise<void> {
+    while (lane.next.length > 0) {
       const batch: Pending<Call, Result>[] = [];
-      for (const pending of next.splice(0)) {
+      for (const pending of lane.next.splice(0)) {
         if (pending.signal?.aborted) pending.reject(droppedError());
         else batch.push(pending);
       }
@@ -47,6 +51,7 @@ export class KeyBatches<Call, Result> {
         for (const { reject } of batch) reject(error);
       }
     }
-    this.#next.delete(key);
+    lane.inFlight -= 1;
+    if (lane.inFlight === 0) this.#lanes.delete(key);
   }
 }

@@ -18,7 +18,7 @@ export interface Grant {
 export interface Refused {
   readonly granted: false;
   readonly holder?: HolderInfo | undefined;
-  /** How many live tickets are ahead in the queue. */
+  /** How many holds long the queue ahead is. A live ticket counts as its share of the key: 1/5 for 5 permits. */
   readonly ahead: number;
   /** `false` if the owner has no ticket yet. */
   readonly queued?: boolean;
@@ -116,8 +116,8 @@ export interface LockTable extends Pick<
    */
   transfer(before: string, next: Acquisition): Promise<bigint | undefined>;
   /**
-   * Adds all joiners to the holders of a key and removes their tickets, or does nothing if they do not all fit. They
-   * must fit a free key. It ignores the queue, and wakes the next in it where it can.
+   * Adds all joiners to the holders of a key, or does nothing if they do not all fit. They must fit a free key. It
+   * ignores the queue, and wakes the next in it where it can. Their tickets are gone when their releases return.
    *
    * @returns the grant of the first joiner. The following tokens belong to the others.
    */

@@ -70,6 +70,8 @@ export class ServerTable implements LockTable {
   readonly #lifecycle: Lifecycle<Opened>;
   readonly #runner: SqlRunner;
   readonly #blocked = new BlockedKeys();
+  /** The removals of tickets that are in flight, by the owner that has joined. */
+  readonly #dequeues = new Map<string, Promise<void>>();
   /** The time until which `acquireUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
   /** The id after which the next sweep continues. */
@@ -192,14 +194,16 @@ export class ServerTable implements LockTable {
       return fence === undefined ? undefined : { granted: true, start, fence };
     });
     const served = joiners.filter(({ hasTicket }) => hasTicket).map(({ owner }) => owner);
-    if (grant && served.length > 0 && !this.#dialect.statements.acquireDequeues)
-      await this.dequeue(key, served, 'release');
+    if (grant && served.length > 0 && !this.#dialect.statements.acquireDequeues) this.#dequeueInBackground(key, served);
     return grant;
   }
 
   async update(key: string, updates: readonly HolderUpdate[], priority: Priority): Promise<ReadonlySet<string>> {
     const send: RunSql = (text, params) => this.#writeRow(key, priority, (run) => run(text, params));
-    return new Set(await this.#opened.holders.update(send, keyHash(key), updates));
+    const holders = await this.#opened.holders.update(send, keyHash(key), updates);
+    // After its release, the ticket of a holder would keep others from the key.
+    for (const { owner, ttl } of updates) if (ttl === undefined) await this.#dequeues.get(owner);
+    return new Set(holders);
   }
 
   async snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot> {
@@ -302,6 +306,13 @@ export class ServerTable implements LockTable {
     const [dialect, holders] = [this.options.dialectOf(names), this.options.holdersOf(names)];
     await this.#runner.use({ priority: 'call' }, (run) => probeStatements(run, dialect));
     return { dialect, holders, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
+  }
+
+  /** The ticket of a holder blocks nobody, so its grant need not wait for this. If it fails, the ticket expires. */
+  #dequeueInBackground(key: string, owners: readonly string[]): void {
+    const forget = (): void => owners.forEach((owner) => this.#dequeues.delete(owner));
+    const dequeued = this.dequeue(key, owners, 'release').then(forget, forget);
+    for (const owner of owners) this.#dequeues.set(owner, dequeued);
   }
 
   /** Runs a statement that may wait for the row of a key. */

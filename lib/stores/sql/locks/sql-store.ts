@@ -27,6 +27,8 @@ const NEW_TICKET_POLL_MS = 20;
 /** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
 const SLOWDOWN_FRACTION = 1 / 20;
 const MAX_SLOWDOWN_MS = 500;
+/** How much sooner a waiter for a permit polls after its queue has moved, because each holder frees one in turn. */
+const MOVING_QUEUE_SPEED_UP = 4;
 const MAX_RENEWAL_BATCH = 500;
 
 /**
@@ -162,6 +164,7 @@ export class SqlStore implements LockStore {
    * leader's candidate, so that it delays a hand-off by a small part of the time that the key was held.
    */
   #poller(request: AcquireRequest): Attempt {
+    const speedUp = request.mode.limit > 1 && this.guarantees.wakeUp === 'poll' ? MOVING_QUEUE_SPEED_UP : 1;
     let last: Refused | undefined;
     let changedAt = performance.now();
     return async () => {
@@ -173,7 +176,8 @@ export class SqlStore implements LockStore {
       last = polled;
       if (!hasChanged) return this.#contention(polled, slowdown, ticketLife);
       changedAt = performance.now();
-      return this.#contention(polled);
+      const { holder, retryIn } = this.#contention(polled);
+      return { holder, retryIn: retryIn / speedUp };
     };
   }
 

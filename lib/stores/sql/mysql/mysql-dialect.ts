@@ -124,11 +124,12 @@ function lockStatements(tables: LockTables): LockStatements {
     SELECT 1 FROM ${waiter} AS queued WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${blocks}
   )`;
   const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
-  /** Selects the live holders of the keys that match `condition`. */
+  /** Selects the live holders of the keys that match `condition`. One that has just joined still has its ticket. */
   const inspection = (condition: string): string => `
       SELECT ${bytes('held.lock_key')} AS \`key\`, ${HOLDER}, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
           SELECT COUNT(*) FROM ${waiter} AS queued WHERE queued.id = held.id AND queued.expires_at > ${NOW}
+            AND COALESCE(LOCATE(${bytes('queued.owner')}, ${bytes('held.holders')}), 0) = 0
         ) AS waiters
       FROM ${lock} AS held WHERE ${ON_PRIMARY} AND ${condition} AND held.expires_at > ${NOW}`;
   // Twice a ticket's lifetime, so that not every ticket renewal has to write this row.
