@@ -6,7 +6,7 @@ import type { HolderUpdate, Joiner, Renewals, Ticket } from './lock-table.js';
  * results are in ms.
  *
  * Named parameters: `@id` (32 bytes, see `keyHash`), `@key` (for display), `@owner`, `@label`, `@ttl` and `@life` (ms),
- * `@holders` (JSON or NULL), `@limit`.
+ * `@limit`.
  */
 export interface LockStatements {
   /**
@@ -15,13 +15,11 @@ export interface LockStatements {
    * all earlier ones; see {@link LockDialect.readFence}.
    */
   readonly acquire: Statement;
-  /** Like {@link acquire}, but ignores the queue, and also writes `@holders`. */
-  readonly acquirePastQueue: Statement;
   /**
-   * `@id @before @owner @label @holders @ttl @tokens`. Transfers the live row of `@before` to `@owner`. Advances the
-   * fencing token by at least `@tokens`, and returns it like {@link acquire}. Wakes the first waiter where it can.
+   * `@id @before @owner @label @ttl`. Gives the live row of `@before` to `@owner`, and returns a new fencing token like
+   * {@link acquire}. Wakes the first waiter where it can.
    */
-  readonly replace: Statement;
+  readonly transfer: Statement;
   /** A cheaper {@link acquire} that succeeds only while no key has waiters. */
   readonly acquireUnlessQueues?: Statement;
   /** Like {@link acquire}, for an owner with a ticket: only live tickets ahead of its own block it. */
@@ -123,10 +121,9 @@ export interface HolderDialect {
 /** The server-specific parts of a lock table. */
 export interface LockDialect {
   readonly statements: LockStatements;
+  readonly holders: HolderDialect;
   /** Absent where the server cannot keep one blocked key from holding up a batch. */
   readonly batches?: LockBatches;
-  /** The size of the column `holders`, if the server may cut a longer value. */
-  readonly maxHoldersBytes?: number;
   /** Returns the fencing token of a granted acquisition, or `undefined` for a refused one. */
   readFence(result: SqlResult): bigint | undefined;
   /** Whether `release` or `forceRelease` found the row, and the row was live. */

@@ -15,7 +15,7 @@ import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
 import { Batcher } from './batcher.js';
 import { holderOf, inspectShared, storedLimit } from './holder-list.js';
-import type { HashedAcquisition, HashedOwner, HolderDialect, LockDialect } from './lock-dialect.js';
+import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
   Acquisition,
   AttemptResult,
@@ -44,7 +44,6 @@ interface FirstAttempt {
 /** The parts that are built when the store opens, because the schema of its tables is not known earlier. */
 interface Opened {
   readonly dialect: LockDialect;
-  readonly holders: HolderDialect;
   readonly acquisitions: Batcher<FirstAttempt, Grant | false>;
   readonly releases: Batcher<Release, boolean>;
 }
@@ -52,7 +51,6 @@ interface Opened {
 export interface ServerTableOptions extends Pick<StoreGuarantees, 'wakeUp'> {
   /** @param names the quoted, qualified names of the tables */
   dialectOf(names: LockTables): LockDialect;
-  holdersOf(names: LockTables): HolderDialect;
 }
 
 const BEFORE_FIRST_ID = Buffer.alloc(0);
@@ -169,9 +167,9 @@ export class ServerTable implements LockTable {
   }
 
   async transfer(before: string, next: Acquisition): Promise<bigint | undefined> {
-    const { replace } = this.#dialect.statements;
-    const params = parameters(replace, { ...hashedAcquisition(next, this.#codec), before, holders: null, tokens: 1 });
-    return this.#dialect.readFence(await this.#writeRow(next.key, 'release', (run) => run(replace.text, params)));
+    const { transfer } = this.#dialect.statements;
+    const params = parameters(transfer, { ...hashedAcquisition(next, this.#codec), before });
+    return this.#dialect.readFence(await this.#writeRow(next.key, 'release', (run) => run(transfer.text, params)));
   }
 
   async join(key: string, joiners: readonly Joiner[]): Promise<Grant | undefined> {
@@ -190,7 +188,7 @@ export class ServerTable implements LockTable {
     // Room is kept for the joiners, so this must not wait behind a backlog.
     const grant = await this.#writeRow(key, 'release', async (run): Promise<Grant | undefined> => {
       const start = performance.now();
-      const fence = await this.#opened.holders.join(run, join);
+      const fence = await this.#dialect.holders.join(run, join);
       return fence === undefined ? undefined : { granted: true, start, fence };
     });
     const served = joiners.filter(({ hasTicket }) => hasTicket).map(({ owner }) => owner);
@@ -200,7 +198,7 @@ export class ServerTable implements LockTable {
 
   async update(key: string, updates: readonly HolderUpdate[], priority: Priority): Promise<ReadonlySet<string>> {
     const send: RunSql = (text, params) => this.#writeRow(key, priority, (run) => run(text, params));
-    const holders = await this.#opened.holders.update(send, keyHash(key), updates);
+    const holders = await this.#dialect.holders.update(send, keyHash(key), updates);
     // After its release, the ticket of a holder would keep others from the key.
     for (const { owner, ttl } of updates) if (ttl === undefined) await this.#dequeues.get(owner);
     return new Set(holders);
@@ -302,10 +300,9 @@ export class ServerTable implements LockTable {
   }
 
   async #open(): Promise<Opened> {
-    const names = await this.#runner.setUp();
-    const [dialect, holders] = [this.options.dialectOf(names), this.options.holdersOf(names)];
+    const dialect = this.options.dialectOf(await this.#runner.setUp());
     await this.#runner.use({ priority: 'call' }, (run) => probeStatements(run, dialect));
-    return { dialect, holders, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
+    return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
   /** The ticket of a holder blocks nobody, so its grant need not wait for this. If it fails, the ticket expires. */

@@ -4,12 +4,10 @@ import {
   deleteUnlocked,
   EPOCH,
   later,
-  MEDIUMTEXT_BYTES,
   milliseconds,
   NOW,
   ON_PRIMARY,
   placeholders,
-  text,
   TOKEN_ROWS,
   WITHOUT_SAFE_UPDATES,
 } from '../../../sql/mysql-fragments.js';
@@ -20,6 +18,7 @@ import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../l
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { MysqlBatches } from './mysql-batches.js';
+import { MysqlHolders } from './mysql-holders.js';
 import { LABEL, leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
 
 const sql = (source: string): Statement => statement('question', source);
@@ -36,7 +35,7 @@ interface Batch {
 export class MysqlDialect implements LockDialect {
   readonly statements: LockStatements;
   readonly batches: MysqlBatches;
-  readonly maxHoldersBytes = MEDIUMTEXT_BYTES;
+  readonly holders: MysqlHolders;
 
   /** @param prepared receives the statements that connections should prepare */
   constructor(
@@ -45,6 +44,7 @@ export class MysqlDialect implements LockDialect {
   ) {
     this.statements = lockStatements(names);
     this.batches = new MysqlBatches(names);
+    this.holders = new MysqlHolders(names);
     const { acquireUnlessQueues, acquire, release } = this.statements;
     for (const each of [acquireUnlessQueues, acquire, release]) if (each) prepared.add(each.text);
   }
@@ -137,19 +137,17 @@ function lockStatements(tables: LockTables): LockStatements {
     `INSERT INTO ${queued} (id, queued_until) VALUES (1, ${later('2 * @life')})
     ON DUPLICATE KEY UPDATE queued_until = IF(queued_until < ${later('@life')}, VALUES(queued_until), queued_until)`,
   );
-  // Skips the tokens that the swap hands out besides the last one.
-  const tokenFloor = `GREATEST(${TOKEN_ROWS.floor}, held.fence) + @tokens - 1`;
+  const tokenFloor = `GREATEST(${TOKEN_ROWS.floor}, held.fence)`;
   return {
     // Cheaper than reading the tickets. MAX() avoids a primary key lookup, for which MariaDB would lock that row before
     // the key's row.
     acquireUnlessQueues: acquire(tables, `COALESCE((SELECT MAX(queued_until) FROM ${queued}) < ${NOW}, TRUE)`),
     acquire: acquire(tables, nobodyAhead('queued.owner <> @owner')),
     acquireInTurn: acquire(tables, nobodyAhead(aheadOfOwn)),
-    acquirePastQueue: acquire(tables, 'TRUE', text('@holders')),
     // The SELECT locks the existing row, so this INSERT always updates it.
-    replace: sql(`
+    transfer: sql(`
       INSERT INTO ${lock} (id, fence, lock_key, label, holders, owner, acquired_at, expires_at)
-      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${LABEL}, ${text('@holders')},
+      SELECT @id, IF(steps.step = 1, ${tokenFloor}, ${TOKEN_ROWS.next}), '', ${LABEL}, NULL,
         @owner, ${NOW}, ${later('@ttl')}
       FROM ${lock} AS held JOIN (SELECT 1 AS step UNION ALL SELECT 2) AS steps
       WHERE ${ON_PRIMARY} AND held.id = @id AND held.owner = @before AND held.expires_at > ${NOW}
@@ -221,7 +219,7 @@ function lockStatements(tables: LockTables): LockStatements {
  * fencing token, or 0 if refused. An owner that already holds the live row gets its token again, regardless of the
  * queue.
  */
-function acquire({ lock }: LockTables, inTurn: string, holders = 'NULL'): Statement {
-  const rows = [placeholderRow(`IF(${ON_PRIMARY}, @id, NULL)`), leaseRow(`IF(${inTurn}, @owner, '')`, holders)];
+function acquire({ lock }: LockTables, inTurn: string): Statement {
+  const rows = [placeholderRow(`IF(${ON_PRIMARY}, @id, NULL)`), leaseRow(`IF(${inTurn}, @owner, '')`)];
   return sql(upsert(lock, rows, '@owner'));
 }

@@ -15,6 +15,7 @@ import { ENTRY_START, newVersion } from '../locks/holder-list.js';
 import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
 import type { HolderUpdate } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type SqlResult } from '../statement.js';
+import { LABEL } from './mysql-upsert.js';
 
 /** How many owners an update can report on one by one, each in a bit of an insert id that mysql2 reads as a number. */
 const MAX_REPORTED = 50;
@@ -96,7 +97,7 @@ export class MysqlHolders implements HolderDialect {
       `${withLongLists('INSERT')} INTO ${this.names.lock}
         (id, fence, lock_key, label, holders, owner, acquired_at, expires_at) VALUES
         (IF(${ON_PRIMARY}, @id, NULL), ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, @version, ${NOW}, ${EPOCH}),
-        (@id, ${TOKEN_ROWS.next}, '', LEFT(${text('@label')}, 255), ${added}, '', ${NOW}, ${timeOf(`(${NOW_MS} + @ttl)`)}),
+        (@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${added}, '', ${NOW}, ${timeOf(`(${NOW_MS} + @ttl)`)}),
         (@id, ${TOKEN_ROWS.floor}, '', '', NULL, '', ${NOW}, ${EPOCH})
       ON DUPLICATE KEY UPDATE
         fence = GREATEST(fence, CASE

@@ -1,7 +1,6 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { MysqlDialect } from './mysql-dialect.js';
-import { MysqlHolders } from './mysql-holders.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlServer } from './mysql-server.js';
 
@@ -20,7 +19,6 @@ function createStore(settings: MysqlSettings): LockStore {
   const server = mysqlServer(settings);
   return serverStore(server, {
     dialectOf: (names) => new MysqlDialect(names, server.pool.prepared),
-    holdersOf: (names) => new MysqlHolders(names),
     wakeUp: 'poll',
     pollInterval: settings.pollInterval,
     fastPollInterval: settings.pollInterval,

@@ -7,8 +7,8 @@ export const placeholderRow = (id: string): string =>
   `(${id}, ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, '', ${NOW}, ${EPOCH})`;
 
 /** @param owner an SQL expression for the owner, or for `''` if it may not take a free key */
-export const leaseRow = (owner: string, holders = 'NULL'): string =>
-  `(@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${holders}, ${owner}, ${NOW}, ${later('@ttl')})`;
+export const leaseRow = (owner: string): string =>
+  `(@id, ${TOKEN_ROWS.next}, '', ${LABEL}, NULL, ${owner}, ${NOW}, ${later('@ttl')})`;
 
 /**
  * Builds the statement that inserts the rows of keys, takes over expired ones, or extends those of the same owners.

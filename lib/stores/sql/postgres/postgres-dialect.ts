@@ -5,7 +5,7 @@ import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { isRowError } from './postgres-errors.js';
-import { dequeueStatement, withoutFlush } from './postgres-holders.js';
+import { dequeueStatement, PostgresHolders, withoutFlush } from './postgres-holders.js';
 
 /** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
 const BATCH_LOCK_TIMEOUT = '20ms';
@@ -69,9 +69,11 @@ export class PostgresDialect implements LockDialect {
     isKeyError: isRowError,
   };
   readonly statements: PostgresStatements;
+  readonly holders: PostgresHolders;
 
   constructor(names: LockTables, channel: string) {
     this.statements = lockStatements(names, channel);
+    this.holders = new PostgresHolders(names, channel);
   }
 
   readFence({ rows }: SqlResult): bigint | undefined {
@@ -121,9 +123,9 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
       holders = excluded.holders, acquired_at = excluded.acquired_at, expires_at = excluded.expires_at
     WHERE held.expires_at <= ${NOW} OR held.owner = excluded.owner
     RETURNING ${nextToken(names)} AS fence`;
-  const acquire = (blocks: string, holders = 'NULL'): string =>
+  const acquire = (blocks: string): string =>
     upsert(`
-      SELECT @id::bytea, @key::text, @owner::text, @label::text, ${holders}::text, ${NOW}, ${later('@ttl')}
+      SELECT @id::bytea, @key::text, @owner::text, @label::text, NULL::text, ${NOW}, ${later('@ttl')}
       WHERE ${mayAcquire('@id', '@owner', blocks)}`);
 
   /**
@@ -149,11 +151,6 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
         ) AS waiters
       FROM (SELECT ${NOW} AS now) AS clock JOIN ${lock} AS held ON ${condition} AND held.expires_at > clock.now`;
 
-  // Correlated with the row, so that the tokens are issued while it is locked.
-  const lastToken = `(
-    SELECT max(${nextToken(names)}::bigint)::text FROM generate_series(1, @tokens::int) WHERE held.owner = @owner
-  )`;
-
   const enqueue = sql(`
     INSERT INTO ${waiter} (id, owner, holder_limit, expires_at)
     SELECT @id::bytea, owner, holder_limit, ${later('@life')}
@@ -164,11 +161,10 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
 
   return {
     acquire: sql(acquire('queued.owner <> @owner')),
-    acquirePastQueue: sql(acquire('false', '@holders')),
-    replace: sql(`
-      UPDATE ${lock} AS held SET owner = @owner, label = @label, holders = @holders, expires_at = ${later('@ttl')}
+    transfer: sql(`
+      UPDATE ${lock} AS held SET owner = @owner, label = @label, holders = NULL, expires_at = ${later('@ttl')}
       WHERE id = @id AND owner = @before AND expires_at > ${NOW} AND ${DURABLY}
-      RETURNING ${notifyFirst(lastToken)} AS fence`),
+      RETURNING ${notifyFirst(nextToken(names))} AS fence`),
     acquireInTurn: sql(`
       WITH won AS (${acquire(`queued.owner <> @owner AND queued.ticket < COALESCE(
         (SELECT mine.ticket FROM ${waiter} AS mine WHERE mine.owner = @owner), ${MAX_TICKET})`)}

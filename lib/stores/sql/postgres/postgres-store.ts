@@ -1,7 +1,6 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { PostgresDialect } from './postgres-dialect.js';
-import { PostgresHolders } from './postgres-holders.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
 import { postgresServer } from './postgres-server.js';
 
@@ -26,7 +25,6 @@ export function postgresStore(options: PostgresStoreOptions): LockStore {
 function createStore(settings: PostgresSettings): LockStore {
   return serverStore(postgresServer(settings), {
     dialectOf: (names) => new PostgresDialect(names, settings.channel),
-    holdersOf: (names) => new PostgresHolders(names, settings.channel),
     wakeUp: 'push',
     pollInterval: settings.pollInterval,
     fastPollInterval: 20,
