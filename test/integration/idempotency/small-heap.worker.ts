@@ -37,7 +37,7 @@ const records =
 const encryption = { keys: { key: randomBytes(32) }, current: 'key' };
 
 @Module({
-  imports: [IdempotencyModule.forRoot({ records, encryption, maxSize: 30_000_000, lockTtl: '2m' })],
+  imports: [IdempotencyModule.forRoot({ records, encryption, maxSize: 50_000_000, lockTtl: '2m' })],
   controllers: [Reports],
 })
 class AppModule {}
@@ -58,7 +58,16 @@ const post = (id: number) =>
 
 async function call(): Promise<unknown[]> {
   if (scenario !== 'rows') return Promise.all(Array.from({ length: REQUESTS }, (_, id) => post(id)));
-  const data = rows(300_000);
+  const data = rows(300_000).map(({ id, name, price }) => ({
+    id,
+    name,
+    price,
+    stock: 1,
+    tax: 0,
+    unit: 'kg',
+    isNew: true,
+    note: null,
+  }));
   const result = await app.get(IdempotencyService).run(prefix, { fingerprint: data }, () => ((runs += 1), data));
   return [result.length];
 }
