@@ -116,7 +116,9 @@ async function replayOrExecute(
   const isPreempted = (): boolean => request.state !== 'active' || hasSentError(request.context);
   // Such a request will not run, so it must not take the store's time from those that can.
   const cancellation: Cancellation = (cancel) => {
-    const check = (): void => void (isPreempted() && cancel(new RequestAbandoned()));
+    const check = (): void => {
+      if (isPreempted()) cancel(new RequestAbandoned());
+    };
     const stops = [request.onChange(check), whenClosed(response, check)];
     check();
     return () => stops.forEach((stop) => stop());
@@ -170,7 +172,7 @@ async function executeAndRecord(
     const responded = sent.byHandler === true && sent.content.kind === 'response' && execution.state === 'failed';
     const final: Execution = responded ? { ...execution, state: 'completed' } : execution;
     const settled = settle(call, acquisition, final, sent);
-    // The response still refers to this variable, which has its body.
+    // eslint-disable-next-line no-useless-assignment -- `onSent` would keep the body until the record is stored
     sent = undefined;
     await deferErrors(resultOf(final), settled);
     return { execution: final };
@@ -197,7 +199,7 @@ async function executeAndRecord(
   return attempt;
 }
 
-/** Records the response, or frees the key. It is not async, which would keep the result and the body until the reply. */
+/** Records the response, or frees the key. An async function would keep the result and the body meanwhile. */
 function settle(call: RouteCall, acquisition: Acquisition, execution: Execution, sent: Sent): Promise<unknown> {
   const { state, outcome } = execution;
   const { content, status } = sent;

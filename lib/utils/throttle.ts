@@ -62,8 +62,16 @@ export class Throttle {
       // In an ordered queue that grows slowly, callers give up in flight long before one does in the queue.
       if (signal && hasGivenUp(signal)) this.#isOverloaded = true;
       this.#inFlight -= weight;
-      for (let next; this.#inFlight < this.limit && (next = this.#next()); next.resolve())
-        this.#inFlight += next.weight;
+      this.#admit();
+    }
+  }
+
+  #admit(): void {
+    while (this.#inFlight < this.limit) {
+      const next = this.#next();
+      if (next === undefined) return;
+      this.#inFlight += next.weight;
+      next.resolve();
     }
   }
 
