@@ -3,6 +3,7 @@ import { keyHash, readableKey } from '../../../sql/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
+import { Batcher } from '../../common/batcher.js';
 import { BlockedKeys } from '../../common/blocked-keys.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import { Lifecycle } from '../../common/lifecycle.js';
@@ -13,7 +14,6 @@ import type { SqlServer } from '../sql-server.js';
 import { parameters, type RunSql, type Statement } from '../statement.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
-import { Batcher } from './batcher.js';
 import { holderOf, inspectShared, storedLimit } from './holder-list.js';
 import type { HashedAcquisition, HashedOwner, LockDialect } from './lock-dialect.js';
 import type {
@@ -44,8 +44,8 @@ interface FirstAttempt {
 /** The parts that are built when the store opens, because the schema of its tables is not known earlier. */
 interface Opened {
   readonly dialect: LockDialect;
-  readonly acquisitions: Batcher<FirstAttempt, Grant | false>;
-  readonly releases: Batcher<Release, boolean>;
+  readonly acquisitions: Batcher<FirstAttempt, Grant | false, RunSql>;
+  readonly releases: Batcher<Release, boolean, RunSql>;
 }
 
 export interface ServerTableOptions extends Pick<StoreGuarantees, 'wakeUp'> {
@@ -354,7 +354,7 @@ export class ServerTable implements LockTable {
     return fence !== undefined && { granted: true, start, fence };
   }
 
-  #acquireBatcher({ batches }: LockDialect): Batcher<FirstAttempt, Grant | false> {
+  #acquireBatcher({ batches }: LockDialect): Batcher<FirstAttempt, Grant | false, RunSql> {
     const send = (first: FirstAttempt): Acquisition => {
       first.onSend();
       return first.acquisition;
@@ -379,7 +379,7 @@ export class ServerTable implements LockTable {
     });
   }
 
-  #releaseBatcher({ batches }: LockDialect): Batcher<Release, boolean> {
+  #releaseBatcher({ batches }: LockDialect): Batcher<Release, boolean, RunSql> {
     return new Batcher(this.#blocked, {
       use: (work, alone) =>
         this.#runner.use(alone ? this.#turnFor(alone.key, 'release') : { priority: 'release' }, work),
