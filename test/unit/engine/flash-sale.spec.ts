@@ -58,7 +58,7 @@ it('keeps serving an overloaded key whose other calls wait for a key that is nev
   await fleet.occupy('sku:2', 2 * DURATION);
   const locks = start();
   const [, singles] = await sell([locks, 'sku:1', 'sku:2'], [locks, 'sku:1']);
-  expect(singles).toBeGreaterThanOrEqual(15);
+  expect(singles).toBeGreaterThanOrEqual(55);
 });
 
 it('keeps the order of calls while they are in no danger of a timeout', async () => {

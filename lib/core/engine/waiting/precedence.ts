@@ -4,8 +4,11 @@ import type { KeyQueue } from './key-queue.js';
 
 /** A queue is overloaded for a call if its first waiter has waited for this fraction of the call's `wait`. */
 const OVERLOADED_FROM = 3 / 4;
-/** After a call with precedence, its keys serve their other waiters for this many times its duration. */
-const PAUSE = 2;
+/**
+ * After a call with precedence, its keys serve their other waiters for this many times its duration. One that has
+ * failed has held its first keys in vain, and those of other processes may be doing the same.
+ */
+const PAUSE = { served: 2, failed: 10 };
 
 /**
  * Now and then, lets a new call with several keys go to the front of their queues. An overloaded queue serves each
@@ -26,6 +29,7 @@ export function offerPrecedence(
   caller.rank = -Infinity;
   for (const queue of passed) queue.nextPrecedenceAt = Infinity;
   holds.afterRelease(() => {
-    for (const queue of passed) queue.nextPrecedenceAt = caller.since + (1 + PAUSE) * caller.waited;
+    const pause = caller.acquiredKeys === caller.keyCount ? PAUSE.served : PAUSE.failed;
+    for (const queue of passed) queue.nextPrecedenceAt = caller.since + (1 + pause) * caller.waited;
   });
 }
