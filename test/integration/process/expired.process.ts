@@ -1,5 +1,5 @@
-// `expired.process.ts <store> <address>`: lets manual locks expire without a release, and prints the bytes that the heap
-// keeps for each. Needs --expose-gc.
+// `expired.process.ts <store> <address>`: lets manual locks expire without a release, and prints the bytes that the
+// heap keeps for each. Needs --expose-gc.
 import 'reflect-metadata';
 import { randomBytes } from 'node:crypto';
 import type { LockStore } from '../../../lib/core/contract/index.js';

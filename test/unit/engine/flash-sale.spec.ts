@@ -21,7 +21,7 @@ const start = (): LockService => fleet.start(fleet.remoteStore({ acquireDelay: 1
 async function sell(...kinds: readonly (readonly [LockService, ...string[]])[]): Promise<number[]> {
   const served = kinds.map(() => 0);
   const numRuns = Math.ceil((kinds.length * DURATION) / INTERVAL);
-  for (const [id, kind] of fc.sample(fc.nat(kinds.length - 1), { seed: 1, numRuns, unbiased: true }).entries()) {
+  for (const [id, kind] of fc.sample(fc.nat(kinds.length - 1), { seed: 1, numRuns }).entries()) {
     const [locks, ...templates] = kinds[kind]!;
     const keys = templates.map((template) => template.replace('#', String(id)));
     fleet.track(

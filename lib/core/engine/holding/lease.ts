@@ -54,7 +54,7 @@ export class Lease implements Due {
   holderCount = 0;
   /** The time at which the `minHold` of its latest holder ends. The key stays locked until then. */
   minHoldEnd = -Infinity;
-  /** The token that its holder has from another key of its call. A hand-off would give the next holder a smaller one. */
+  /** The token that its holder has from another key of its call. A hand-off would give the next one a smaller one. */
   raisedToken: bigint | undefined;
 
   #ended = false;

@@ -49,7 +49,7 @@ function entriesOf(holders: string): unknown[] {
   return Array.isArray(entries) && entries.length > 0 ? entries : [holders];
 }
 
-/** Creates the owner of a shared row. Each write needs a new one, because earlier releases compare it to swap the row. */
+/** Creates the owner of a shared row. Each write needs a new one, because 0.1.0 compares it to swap the row. */
 export const newVersion = (): string => randomBytes(16).toString('hex');
 
 /** Returns a limit as the tables store it. */

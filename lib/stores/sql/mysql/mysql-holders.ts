@@ -116,7 +116,7 @@ export class MysqlHolders implements HolderDialect {
     return insertId === 0n ? undefined : insertId;
   }
 
-  /** A large batch is tried as a whole, which succeeds only if all of its owners are holders, and otherwise in parts. */
+  /** A large batch is tried as a whole, which succeeds only if all its owners are holders, and otherwise in parts. */
   async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size = MAX_UPDATES): Promise<string[]> {
     const holders: string[] = [];
     for (let from = 0; from < updates.length; from += size) {

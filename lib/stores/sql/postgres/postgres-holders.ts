@@ -151,8 +151,8 @@ function joinStatement(names: LockTables, channel: string): string {
 }
 
 /**
- * Returns the `owners` that were holders. A ttl of 0 releases, because `array_nulls` may be off. The clock is read after
- * the row is locked, so no lease is revived.
+ * Returns the `owners` that were holders. A ttl of 0 releases, because `array_nulls` may be off. The clock is read
+ * after the row is locked, so no lease is revived.
  */
 function updateStatement(names: LockTables, channel: string): string {
   const { lock } = names;
