@@ -13,12 +13,8 @@ const SERVERS = [
   'mongodb',
   'etcd',
   'zookeeper',
-  'sqlite',
   'rabbitmq',
 ];
-
-/** The SQLite contract uses a prebuilt driver, so it runs even if better-sqlite3 is not compiled. */
-const CONTRACT_SERVERS = SERVERS.filter((name) => name !== 'sqlite');
 
 /** Matches the specs whose file name mentions a missing server. Contract tests can use an external server instead. */
 function unavailable(servers) {
@@ -49,7 +45,7 @@ const shared = {
       '@swc/jest',
       {
         jsc: {
-          target: 'es2022',
+          target: 'es2024',
           keepClassNames: true,
           parser: { syntax: 'typescript', decorators: true },
           transform: { legacyDecorator: true, decoratorMetadata: true, useDefineForClassFields: false },
@@ -75,13 +71,12 @@ export default {
     project('unit', ['unit/**/*'], { servers: [] }),
     project('simulation', ['simulation/**/*']),
     project('e2e', ['e2e/**/*']),
-    project('contract', ['contract/*'], { servers: CONTRACT_SERVERS }),
+    project('contract', ['contract/*']),
 
     // Level 2: `.ci/run` adds these.
     project(
       'variants',
       VARIANTS.flatMap(({ specs }) => specs),
-      { servers: CONTRACT_SERVERS },
     ),
     project('integration', ['integration/**/*']),
     project('faults', ['faults/**/*']),

@@ -25,7 +25,6 @@ updates:
       clients-and-sql-libraries:
         update-types: [minor, patch]
         patterns:
-          - '@photostructure/sqlite'
           - better-sqlite3
           - bson
           - drizzle-orm
@@ -53,11 +52,6 @@ updates:
         update-types: ['version-update:semver-major']
       # The tests show that this version runs a task in the async context of another.
       - { dependency-name: p-limit, versions: ['>=4'] }
-      # These versions need Node.js 22, but the tests also run on 20. `npm run test:latest` covers them.
-      - { dependency-name: '@mikro-orm/*', versions: ['>=7'] }
-      - { dependency-name: '@photostructure/sqlite', versions: ['>=2'] }
-      - { dependency-name: better-sqlite3, versions: ['>=13'] }
-      - { dependency-name: kysely, versions: ['>=0.29'] }
 
   - package-ecosystem: github-actions
     directory: /

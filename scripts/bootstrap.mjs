@@ -1,10 +1,9 @@
 // Installs missing packages, so that every npm script works in a fresh clone. Writes to stderr only.
 //
-// Usage: node scripts/bootstrap.mjs [--demo | --test] [--build] [--sqlite]
+// Usage: node scripts/bootstrap.mjs [--demo | --test] [--build]
 //   --demo    in a fresh clone, omit devDependencies. The packages of tools/demo suffice for the demo and the sample
 //   --test    install only the packages of the root and of test, which suffice for `npm test`
 //   --build   build dist if it is older than the sources
-//   --sqlite  download or compile the native addon of better-sqlite3
 import { spawnSync } from 'node:child_process';
 import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,11 +12,8 @@ import { parseArgs } from 'node:util';
 
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 
-const SQLITE_ADDON = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
-
 const readJson = (file) => JSON.parse(readFileSync(file, 'utf8'));
-const run = (command, env, output = 2) =>
-  spawnSync(command, { shell: true, stdio: ['ignore', output, output], env: { ...process.env, ...env } }).status === 0;
+const run = (command) => spawnSync(command, { shell: true, stdio: ['ignore', 2, 2] }).status === 0;
 
 function fail(message) {
   console.error(message);
@@ -52,7 +48,7 @@ function install({ demo, test }) {
       : 'Installing the development packages of the whole repository, about 1.1 GB …',
   );
   const command = [
-    // Unlike `npm ci`, this keeps what is already installed. Only better-sqlite3 needs its install script.
+    // Unlike `npm ci`, this keeps what is already installed. No package needs its install script.
     'npm install --no-save --ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error',
     // Overrides what `npm pack --dry-run` passes down.
     '--no-dry-run',
@@ -73,23 +69,11 @@ function isBuilt() {
   return ['package.json', 'scripts/build.mjs', 'lib', ...configs, ...sources].every((file) => modified(file) <= built);
 }
 
-function buildBetterSqlite3() {
-  console.error('Downloading or compiling better-sqlite3 …');
-  // With the headers of the running Node.js, node-gyp needs no download.
-  const prefix = join(process.execPath, '../..');
-  const headers = existsSync(join(prefix, 'include/node/node.h')) ? { npm_config_nodedir: prefix } : {};
-  // The package's own install script, which .prebuild-installrc disables.
-  const command = 'npm explore better-sqlite3 -- "prebuild-install --no-version || node-gyp rebuild --release"';
-  if (run(command, { JOBS: 'max', ...headers }, 'ignore')) return;
-  console.error(`Continuing without better-sqlite3. To see why it failed, run: ${command}`);
-}
-
 const flag = { type: 'boolean' };
-const { values } = parseArgs({ options: { demo: flag, test: flag, build: flag, sqlite: flag } });
+const { values } = parseArgs({ options: { demo: flag, test: flag, build: flag } });
 
 const workspaces = values.test ? ['test'] : readJson('package.json').workspaces;
 if (!isInstalled(values.demo ? ['tools/demo'] : ['', ...workspaces])) install(values);
-if (values.sqlite && !existsSync(SQLITE_ADDON)) buildBetterSqlite3();
 if (values.build && !isBuilt()) {
   console.error('Building the library …');
   if (!run('node scripts/build.mjs')) fail('The build failed.');

@@ -11,12 +11,10 @@ const UPGRADED = [
   ...['@nestjs', 'reflect-metadata', 'rxjs', 'bullmq', 'bull', 'nestjs-cls', '@nestjs-cls', '@ts-rest', '@orpc'],
   ...['ioredis', 'iovalkey', 'redis', 'redlock', '@sesamecare-oss/redlock'],
   ...['etcd3', '@grpc/grpc-js', 'node-zookeeper-client'],
-  ...['mongodb', 'mongoose', 'bson', 'pg', 'postgres', 'mysql2', 'mariadb', 'better-sqlite3', '@photostructure/sqlite'],
+  ...['mongodb', 'mongoose', 'bson', 'pg', 'postgres', 'mysql2', 'mariadb', 'better-sqlite3'],
   ...['@mikro-orm', '@prisma', 'drizzle-orm', 'knex', 'kysely', 'sequelize', 'sequelize-typescript'],
   ...['typeorm', 'typeorm-transactional'],
 ];
-/** Packages whose later versions have another name. */
-const RENAMED = { '@mikro-orm/better-sqlite': '@mikro-orm/sqlite' };
 
 /** The specs that depend on those packages. Store specs that mainly test a server or an algorithm are left out. */
 const SPECS = [
@@ -48,8 +46,17 @@ function newest(specifier) {
 }
 
 /** Returns why no user could install a release here. Any other failure is left to the installation. */
-function reasonToSkip(release, flags) {
-  const args = ['install', '--dry-run', '--json', '--legacy-peer-deps', '--prefix', temporary, ...flags, release];
+function reasonToSkip(release) {
+  const args = [
+    'install',
+    '--dry-run',
+    '--json',
+    '--legacy-peer-deps',
+    '--prefix',
+    temporary,
+    '--engine-strict',
+    release,
+  ];
   const { status, stdout } = spawnSync('npm', args, { encoding: 'utf8' });
   const error = status === 0 ? undefined : JSON.parse(stdout).error;
   if (error?.code === 'EBADENGINE') return 'It needs a newer Node.js.';
@@ -59,10 +66,10 @@ function reasonToSkip(release, flags) {
 }
 
 /** Returns the version to test instead of the `pinned` one. */
-function upgrade(specifier, pinned, ...flags) {
+function upgrade(specifier, pinned) {
   const version = newest(specifier);
   const release = specifier.replace(/[^@]+$/, version);
-  const reason = version === pinned ? undefined : reasonToSkip(release, flags);
+  const reason = version === pinned ? undefined : reasonToSkip(release);
   if (reason) report.add(`skipped  ${release} (stays at ${pinned}). ${reason}`);
   else report.add(version === pinned ? `pinned   ${release}` : `upgraded ${release} (from ${pinned})`);
   return reason ? pinned : version;
@@ -76,8 +83,7 @@ function upgradeWorkspaces() {
 
   function upgradeDependency(name, pinned) {
     const range = name.startsWith('@nestjs/') && !supportsLatestNest ? majorOf(pinned) : 'latest';
-    const version = upgrade(`${RENAMED[name] ?? name}@${range}`, pinned, '--engine-strict');
-    return name in RENAMED && version !== pinned ? `npm:${RENAMED[name]}@${version}` : version;
+    return upgrade(`${name}@${range}`, pinned);
   }
 
   for (const folder of ['.', ...root.workspaces]) {
@@ -86,20 +92,14 @@ function upgradeWorkspaces() {
       for (const [name, pinned] of Object.entries(versions))
         if (UPGRADED.includes(name) || UPGRADED.includes(name.split('/')[0]))
           versions[name] = upgraded[name] ??= upgradeDependency(name, pinned);
-    if (folder === '.') {
-      // The specs must import the version that @nestjs/schedule brings.
-      delete manifest.devDependencies.cron;
-      // The version that an ORM would bring has no native addon.
-      manifest.overrides['better-sqlite3'] = upgraded['better-sqlite3'];
-      delete manifest.overrides['@mikro-orm/better-sqlite'];
-    }
+    // The specs must import the version that @nestjs/schedule brings.
+    delete manifest.devDependencies?.cron;
     writeJson(`${folder}/package.json`, manifest);
   }
   // Indirect dependencies, such as Express and pg-pool, are upgraded too.
   rmSync('package-lock.json');
 }
 
-/** Upgrades versions.json without `--engine-strict`, because the package specs install the Node.js that they need. */
 function upgradePackageSpecs() {
   const versions = readJson('test/package/versions.json');
   for (const [specifier, pinned] of Object.entries(versions)) versions[specifier] = upgrade(specifier, pinned);

@@ -27,28 +27,19 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       - run: npm run ${{ matrix.script }}
 
   test:
-    name: ${{ matrix.project || 'npm test' }} on Node.js ${{ matrix.node }}
+    name: ${{ matrix.project || 'npm test' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { node: 20 }
-          - { node: 22 }
-          - { node: 24 }
-          - { node: 26 }
-          # The Jest projects of level 2. nightly.yml also runs those of level 3.
-          - { node: 24, project: variants }
-          - { node: 24, project: integration }
-          - { node: 24, project: faults }
-          - { node: 24, project: browser }
-          - { node: 24, project: package }
+        # `npm test`, and the Jest projects of level 2. nightly.yml also runs those of level 3.
+        project: ['', variants, integration, faults, browser, package]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -56,7 +47,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       # Provides MySQL 8.4 and MongoDB from conda-forge.
       - uses: mamba-org/setup-micromamba@v2

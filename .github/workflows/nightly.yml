@@ -22,7 +22,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       # Provides MySQL 8.4 and MongoDB from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
@@ -40,7 +40,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: lts/*
+          node-version: 26
           check-latest: true
           package-manager-cache: false
       # Provides MySQL 8.4 and MongoDB from conda-forge.

@@ -293,8 +293,7 @@ interface MeetableRival extends Rival {
 /** @param onReleased called once, before the key is free */
 function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
   const owner = ownerToken();
-  let meet!: () => void;
-  const met = new Promise<void>((resolve) => (meet = resolve));
+  const { promise: met, resolve: meet } = Promise.withResolvers<void>();
   let released = false;
   const release = (): void => {
     if (released) return;

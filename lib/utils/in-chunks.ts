@@ -15,7 +15,7 @@ export async function inGroups<T, R>(
   groupOf: (item: T) => unknown,
   work: (group: readonly T[]) => Promise<R[]>,
 ): Promise<R[]> {
-  const groups = groupBy(items.keys(), (index) => groupOf(items[index] as T));
+  const groups = Map.groupBy(items.keys(), (index) => groupOf(items[index] as T));
   if (groups.size < 2) return work(items);
   const results = new Array<R>(items.length);
   const runGroup = async (indices: readonly number[]): Promise<void> => {
@@ -24,16 +24,4 @@ export async function inGroups<T, R>(
   };
   await Promise.all([...groups.values()].map(runGroup));
   return results;
-}
-
-/** Works like `Map.groupBy()`, which Node 20 lacks. */
-export function groupBy<T, K>(items: Iterable<T>, keyOf: (item: T) => K): Map<K, T[]> {
-  const groups = new Map<K, T[]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    const group = groups.get(key);
-    if (group) group.push(item);
-    else groups.set(key, [item]);
-  }
-  return groups;
 }

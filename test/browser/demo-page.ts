@@ -1,10 +1,10 @@
-import { DatabaseSync } from '@photostructure/sqlite';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { DatabaseSync, type SQLInputValue } from 'node:sqlite';
 import type { Page } from 'playwright-core';
 import type { PageState } from '../../tools/demo/src/page/page-contract.js';
 
@@ -68,7 +68,7 @@ export class DemoPage {
   }
 
   /** The rows that a query gives. */
-  query<Row>(sql: string, ...values: readonly unknown[]): Row[] {
+  query<Row>(sql: string, ...values: readonly SQLInputValue[]): Row[] {
     const [demo] = readdirSync(this.folder).filter((name) => name.startsWith('lock-demo-'));
     const database = new DatabaseSync(join(this.folder, demo!, 'shop.sqlite'), { readOnly: true });
     try {

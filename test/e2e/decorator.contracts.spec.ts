@@ -12,7 +12,9 @@ import {
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { oc } from '@orpc/contract';
-import { Implement, implement } from '@orpc/nest';
+import { Implement } from '@orpc/nest';
+import { openapi } from '@orpc/openapi';
+import { implement } from '@orpc/server';
 import { initContract } from '@ts-rest/core';
 import { TsRestHandler } from '@ts-rest/nest';
 import { buildSync } from 'esbuild';
@@ -66,8 +68,8 @@ const tsRest: Library = {
 };
 
 const orpcContract = {
-  pay: oc.route({ method: 'GET', path: '/pay' }),
-  refund: oc.route({ method: 'GET', path: '/refund' }),
+  pay: oc.meta(openapi({ method: 'GET', path: '/pay' })),
+  refund: oc.meta(openapi({ method: 'GET', path: '/refund' })),
 };
 const orpc: Library = {
   forRoute: () => Implement(orpcContract.pay) as MethodDecorator,
@@ -120,26 +122,28 @@ const dropsMetadata: MethodDecorator = (_target, _name, descriptor: PropertyDesc
   };
 };
 
+it('@DistributedLock() is refused above a router of ts-rest, with the order that works', async () => {
+  await expect(start([DistributedLock('order'), tsRest.forRouter()], () => ({}))).rejects.toThrow(
+    /on Orders.handle: .*generates handlers.*Place @DistributedLock\(\) below that decorator/,
+  );
+});
+
 describe.each([
   ['ts-rest', tsRest],
   ['oRPC', orpc],
-])('%s', (_, { forRoute, forRouter, implementation }) => {
+])('%s', (library, { forRoute, forRouter, implementation }) => {
   const router = () => ({ pay: implementation(), refund: implementation() });
 
   describe('@DistributedLock()', () => {
     const lock = () => DistributedLock('order:<ctx.query.id>');
-
-    it('is refused above a router, with the order that works', async () => {
-      await expect(start([lock(), forRouter()], router)).rejects.toThrow(
-        /on Orders.handle: .*generates handlers.*Place @DistributedLock\(\) below that decorator/,
-      );
-    });
 
     it.each([
       ['below a router', () => [forRouter(), lock()], router],
       ['below a router and a decorator that drops metadata', () => [forRouter(), dropsMetadata, lock()], router],
       ['below one route', () => [forRoute(), lock()], implementation],
       ['above one route', () => [lock(), forRoute()], implementation],
+      // Its generated handlers look the method up at each call.
+      ...(library === 'oRPC' ? [['above a router', () => [lock(), forRouter()], router] as const] : []),
     ])('covers the implementation %s, without a warning', async (_name, decorators, result) => {
       const url = await start(decorators(), result);
       const gate = new Gate();

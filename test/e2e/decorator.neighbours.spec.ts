@@ -20,12 +20,10 @@ import { boundMethod } from 'autobind-decorator';
 import { IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockService, OnOneInstance, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
-import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { lockModule, stack } from '../support/nest/application.js';
 import { listen } from '../support/nest/platforms.js';
 
-await shareNestWithCommonJs();
 const { Crud, Override } = await import('@dataui/crud');
 const { AopModule, ASPECT, createDecorator } = await import('@toss/nestjs-aop');
 

@@ -1,15 +1,13 @@
 import { afterEach, expect, it, jest } from '@jest/globals';
 import { Injectable, Post, Sse } from '@nestjs/common';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { DatabaseSync } from '@photostructure/sqlite';
 import { AsyncResource } from 'node:async_hooks';
+import { DatabaseSync } from 'node:sqlite';
 import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, LockModule, LockService, WithoutOverlapping } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
-import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { silent } from '../support/fakes/silent-logger.js';
 
-await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, Transactional } = await import('@nestjs-cls/transactional');
 

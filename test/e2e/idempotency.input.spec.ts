@@ -3,7 +3,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/glo
 import { Body, Controller, Post, type INestApplication } from '@nestjs/common';
 import type { NestExpressApplication } from '@nestjs/platform-express';
 import { Test } from '@nestjs/testing';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
@@ -219,13 +219,9 @@ describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
       chunked: fc.boolean(),
     });
     await fc.assert(
-      fc.asyncProperty(
-        fc.constantFrom('header', 'scoped', 'template', 'function', 'user'),
-        sent,
-        async (path, input) => {
-          expect((await post(path, input)).status).toBeLessThan(500);
-        },
-      ),
+      fc.property(fc.constantFrom('header', 'scoped', 'template', 'function', 'user'), sent, async (path, input) => {
+        expect((await post(path, input)).status).toBeLessThan(500);
+      }),
       {
         seed: 1,
         numRuns: 250,

@@ -1,6 +1,6 @@
 import { Test } from '@nestjs/testing';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { IdempotencyModule, IdempotencyService, type IdempotencyModuleOptions } from '../../lib/idempotency/index.js';
 import { etcdStore } from '../../lib/stores/coordination/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
@@ -112,7 +112,7 @@ describe('a grant whose reply is slow', () => {
 
   it('starts its call only on a lease that lasts until its first renewal', async () => {
     const replyDelays = fc.array(fc.nat(1.5 * LOCK_TTL_MS), { minLength: 1, maxLength: 4 });
-    const property = fc.asyncProperty(replyDelays, async (delays) => {
+    const property = fc.property(replyDelays, async (delays) => {
       const left = [...delays];
       const { idempotency, askAsRival } = await startWithReplies(() => left.shift() ?? 0);
       const found = await idempotency.run('k', () => elapse(LOCK_TTL_MS).then(askAsRival));
@@ -283,7 +283,7 @@ describe('maxWaiters', () => {
       duration: fc.nat(50),
       gaps: fc.array(fc.nat(10), { minLength: 20, maxLength: 60 }),
     });
-    const property = fc.asyncProperty(plans, async ({ maxWaiters, duration, gaps }) => {
+    const property = fc.property(plans, async ({ maxWaiters, duration, gaps }) => {
       const arrivals = new Set<{ readonly at: number }>();
       const fail = () => elapse(duration).then(() => Promise.reject(new Error('declined')));
       const calls: Promise<unknown>[] = [];

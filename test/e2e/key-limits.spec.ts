@@ -1,9 +1,9 @@
 // A client often chooses a key, or a list of them. Neither may cost more than the request itself.
+import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Body, Controller, Post, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { DatabaseSync } from '@photostructure/sqlite';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { inspect } from 'node:util';
 import { encodeHandle } from '../../lib/core/engine/holding/transfer.js';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../lib/idempotency/index.js';
@@ -164,7 +164,7 @@ describe('the length of a key', () => {
     const value = fc.tuple(unit, fc.integer({ min: 1, max: 1_100 })).map(([text, count]) => text.repeat(count));
     const escapedLength = (text: string): number => text.length * (/^[aé]/.test(text) ? 1 : 3);
     await fc.assert(
-      fc.asyncProperty(value, value, async (first, second) => {
+      fc.property(value, value, async (first, second) => {
         const length = 'order::'.length + escapedLength(first) + escapedLength(second);
         const uses = [() => service.joined(first, second), async () => lockKey`order:${first}:${second}`];
         for (const use of uses) {

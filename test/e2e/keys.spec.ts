@@ -10,14 +10,12 @@ import { runInNewContext } from 'node:vm';
 import { Idempotent } from '../../lib/idempotency/index.js';
 import { DistributedLock, lockKey, LockKey, LockService } from '../../lib/index.js';
 import { fakeLockService, testLocks, withTestLocks } from '../../lib/testing/index.js';
-import { shareNestWithCommonJs } from '../support/commonjs-neighbours.js';
 import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { lockModule } from '../support/nest/application.js';
 
-await shareNestWithCommonJs();
 const { Transactional } = await import('@nestjs-cls/transactional');
 
 useVirtualTime();

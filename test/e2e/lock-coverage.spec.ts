@@ -16,7 +16,7 @@ import {
 import { APP_INTERCEPTOR, ExternalContextCreator } from '@nestjs/core';
 import { MessagePattern } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AsyncResource } from 'node:async_hooks';
 import {
   concat,
@@ -148,7 +148,7 @@ describe('a handler among interceptors', () => {
 
   it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
     await fc.assert(
-      fc.asyncProperty(setups, async (setup) => {
+      fc.property(setups, async (setup) => {
         const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, override, deposits } = setup;
         const account = new Account();
         const all = [

@@ -361,47 +361,43 @@ if (hasServer('mysql')) {
   });
 }
 
-if (hasServer('sqlite')) {
-  it('SQLite', async () => {
-    const { filename } = await started(new SqliteBackend());
-    await writeLocks(sqliteStore({ filename }));
-    await writeRecords(sqliteRecords({ filename }));
-    const database = new Database(filename);
-    cleanUps.push(() => database.close());
-    for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN IMMEDIATE']) database.exec(sql);
-    await onceInTransaction(database, 'payment:7', () => ({ paid: 7 }));
-    // Only Linux has a boot ID, and with it a row in each clock table.
-    const tables = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE '%_clock'";
-    expect(await readTables((sql) => database.prepare(sql).all() as Rows, tables)).toEqual([
-      'distributed_lock: key=<tick>:report:946695600000 owner=<token> label=web-1 holders=null fence=<µs> acquired_at=<ms> expires_at=<ms>',
-      'distributed_lock: key=export owner=<token> label=web-1 holders=[["<token>",2,<ms>,<ms>,"web-1"]] fence=<µs> acquired_at=<ms> expires_at=<ms>',
-      'distributed_lock: key=order:7 owner=<token> label=web-1 holders=null fence=<µs> acquired_at=<ms> expires_at=<ms>',
-      'distributed_lock_fence: id=1 last=<µs>',
-      'distributed_lock_once: key=payment:7 result=/w9vIgRwYWlkSQ57AQ== expires_at=<ms>',
-      'distributed_lock_waiter: ticket=1 key=order:7 owner=<token> holder_limit=1 expires_at=<ms>',
-      'idempotency_record: key=<operation>:["payment:*","payment:7"] owner=null fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" expires_at=<ms>',
-      'idempotency_record: key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null expires_at=<ms>',
-    ]);
-  });
-}
+it('SQLite', async () => {
+  const { filename } = await started(new SqliteBackend());
+  await writeLocks(sqliteStore({ filename }));
+  await writeRecords(sqliteRecords({ filename }));
+  const database = new Database(filename);
+  cleanUps.push(() => database.close());
+  for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN IMMEDIATE']) database.exec(sql);
+  await onceInTransaction(database, 'payment:7', () => ({ paid: 7 }));
+  // Only Linux has a boot ID, and with it a row in each clock table.
+  const tables = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE '%_clock'";
+  expect(await readTables((sql) => database.prepare(sql).all() as Rows, tables)).toEqual([
+    'distributed_lock: key=<tick>:report:946695600000 owner=<token> label=web-1 holders=null fence=<µs> acquired_at=<ms> expires_at=<ms>',
+    'distributed_lock: key=export owner=<token> label=web-1 holders=[["<token>",2,<ms>,<ms>,"web-1"]] fence=<µs> acquired_at=<ms> expires_at=<ms>',
+    'distributed_lock: key=order:7 owner=<token> label=web-1 holders=null fence=<µs> acquired_at=<ms> expires_at=<ms>',
+    'distributed_lock_fence: id=1 last=<µs>',
+    'distributed_lock_once: key=payment:7 result=/w9vIgRwYWlkSQ57AQ== expires_at=<ms>',
+    'distributed_lock_waiter: ticket=1 key=order:7 owner=<token> holder_limit=1 expires_at=<ms>',
+    'idempotency_record: key=<operation>:["payment:*","payment:7"] owner=null fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" expires_at=<ms>',
+    'idempotency_record: key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null expires_at=<ms>',
+  ]);
+});
 
-if (hasServer('sqlite')) {
-  it('the fingerprint and the spellings of a record of onceInTransaction()', async () => {
-    const database = new Database(':memory:');
-    cleanUps.push(() => database.close());
-    for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN IMMEDIATE']) database.exec(sql);
-    const fingerprint = { amount: 7 };
-    await onceInTransaction(database, 'payment:65F1A2B3C4D5E6F7A8B9C0DE', () => ({ paid: 7 }));
-    await onceInTransaction(database, 'payment:7', { fingerprint }, () => ({ paid: 7 }));
-    await onceInTransaction(database, 'payment:8', { fingerprint, maxSize: 1 }, () => ({ paid: 7 }));
-    expect(database.prepare('SELECT key, result FROM distributed_lock_once ORDER BY key').raw().all()).toEqual([
-      ['payment:65F1A2B3C4D5E6F7A8B9C0DE', '/w9vIgRwYWlkSQ57AQ=='],
-      ['payment:65f1a2b3c4d5e6f7a8b9c0de', '/w9vIgRwYWlkSQ57AQ=='],
-      ['payment:7', '/w9vIgRwYWlkSQ57AQ==.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
-      ['payment:8', '-.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
-    ]);
-  });
-}
+it('the fingerprint and the spellings of a record of onceInTransaction()', async () => {
+  const database = new Database(':memory:');
+  cleanUps.push(() => database.close());
+  for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN IMMEDIATE']) database.exec(sql);
+  const fingerprint = { amount: 7 };
+  await onceInTransaction(database, 'payment:65F1A2B3C4D5E6F7A8B9C0DE', () => ({ paid: 7 }));
+  await onceInTransaction(database, 'payment:7', { fingerprint }, () => ({ paid: 7 }));
+  await onceInTransaction(database, 'payment:8', { fingerprint, maxSize: 1 }, () => ({ paid: 7 }));
+  expect(database.prepare('SELECT key, result FROM distributed_lock_once ORDER BY key').raw().all()).toEqual([
+    ['payment:65F1A2B3C4D5E6F7A8B9C0DE', '/w9vIgRwYWlkSQ57AQ=='],
+    ['payment:65f1a2b3c4d5e6f7a8b9c0de', '/w9vIgRwYWlkSQ57AQ=='],
+    ['payment:7', '/w9vIgRwYWlkSQ57AQ==.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
+    ['payment:8', '-.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
+  ]);
+});
 
 if (hasServer('mongodb')) {
   it('MongoDB', async () => {

@@ -163,12 +163,10 @@ if (hasServer('mongodb')) {
   recordStore('mongodb', () => mongodbRecords({ url: server.url }));
 }
 
-if (hasServer('sqlite')) {
-  const folder = mkdtempSync(join(tmpdir(), 'applications-'));
-  afterAll(() => rmSync(folder, { recursive: true }));
-  lockStore('sqlite', () => sqliteStore({ filename: join(folder, 'locks.db') }));
-  recordStore('sqlite', () => sqliteRecords({ filename: join(folder, 'records.db') }));
-}
+const folder = mkdtempSync(join(tmpdir(), 'applications-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+lockStore('sqlite', () => sqliteStore({ filename: join(folder, 'locks.db') }));
+recordStore('sqlite', () => sqliteRecords({ filename: join(folder, 'records.db') }));
 
 if (hasServer('etcd')) {
   const server = await EtcdServer.start();

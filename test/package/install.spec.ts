@@ -10,7 +10,6 @@ const PEERS = [...nestPackages(12, 'common', 'core'), pinned('reflect-metadata')
 
 /** A machine that has no compiler, and downloads only from the registry. */
 const REGISTRY_ONLY = {
-  npm_config_build_from_source: 'better-sqlite3',
   CC: 'false',
   CXX: 'false',
   // The install script of an old Nest, which a benchmarked library brings, would fetch a list of sponsors.

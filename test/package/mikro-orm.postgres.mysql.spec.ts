@@ -4,7 +4,7 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { examples } from '../support/documentation.js';
-import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -16,12 +16,9 @@ const skipTables = ignoreRoutines.replace(/^ *ignoreRoutines.*$/m, '');
 const [setting] = /ignoreSchema: \[.*?\]/.exec(readFileSync('docs/guides/sql-libraries.md', 'utf8'))!;
 const ignoreSchema = `export default { schemaGenerator: { ${setting} } };`;
 
-// Version 7 needs Node.js 22.
-beforeAll(() => sandbox.install('.', [nodePackage(22)]));
-
 describe.each([
   ['6.6.17', skipTables],
-  [pinnedVersion('@mikro-orm/core@latest'), ignoreRoutines],
+  [pinnedVersion('@mikro-orm/core'), ignoreRoutines],
 ])('MikroORM %s', (version, onPostgres) => {
   beforeAll(async () => {
     const orm = ['core', 'migrations', 'mysql', 'postgresql'].map((name) => `@mikro-orm/${name}@${version}`);
@@ -33,8 +30,7 @@ describe.each([
   /** Returns the DROP statements of `schema:update` and of `migration:create`. */
   async function drops(config: string, args: readonly string[]): Promise<unknown> {
     writeFileSync(sandbox.path(version, 'config.mjs'), config);
-    const node = sandbox.path('node_modules/node-22/bin/node');
-    return JSON.parse(await run(node, ['mikro-orm.mjs', './config.mjs', ...args], sandbox.path(version)));
+    return JSON.parse(await run(process.execPath, ['mikro-orm.mjs', './config.mjs', ...args], sandbox.path(version)));
   }
 
   test.each([

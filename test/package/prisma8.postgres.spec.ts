@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { postgresSchema } from 'nestjs-distributed-lock/postgres';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { exampleWith } from '../support/documentation.js';
-import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 const sandbox = useSandbox();
@@ -17,7 +17,6 @@ const PACKAGES = [
   ...['@nestjs/common', '@nestjs/core', 'reflect-metadata', 'rxjs', 'pg', '@types/pg', '@types/node'].map(pinned),
   ...PRISMA.map((name) => `@prisma/orm-${name}@${pinnedVersion('@prisma/orm-postgres@latest')}`),
   'temporal-polyfill@1',
-  nodePackage(24),
 ];
 const COMPILER_OPTIONS = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: true, types: ['node'] };
 
@@ -55,5 +54,5 @@ beforeAll(async () => {
 });
 
 test("the page's adapter and a pool serve Prisma 8, whose own objects are refused", async () => {
-  await run(sandbox.path('node_modules/node-24/bin/node'), ['prisma8.mjs'], sandbox.path());
+  await run(process.execPath, ['prisma8.mjs'], sandbox.path());
 });

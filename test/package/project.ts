@@ -26,7 +26,7 @@ export type NestMajor = (typeof NEST_MAJORS)[number];
 /** Versions that no workspace installs, each under the range or tag to which `npm run test:latest` raises it. */
 const VERSIONS = JSON.parse(readFileSync('test/package/versions.json', 'utf8')) as Record<string, string>;
 
-export const VITEST = 'vitest@3.2.7';
+export const VITEST = 'vitest@5.1.2';
 
 /** The major version of `@nestjs/schedule` for each older version of Nest. */
 const SCHEDULE_MAJORS = { 10: 4, 11: 6 };
@@ -47,14 +47,6 @@ export function pinned(specifier: string): string {
 export function nestPackages(nest: NestMajor, ...names: string[]): string[] {
   if (nest === 12) return names.map((name) => pinned(`@nestjs/${name}`));
   return names.map((name) => pinned(`@nestjs/${name}@${name === 'schedule' ? SCHEDULE_MAJORS[nest] : nest}`));
-}
-
-/** Returns the package that installs a major version of Node.js as `node_modules/node-<major>/bin/node`. */
-export function nodePackage(major: number): string {
-  // The packages that the `node` package selects from. Installing them directly needs no install script.
-  const os = process.platform === 'win32' ? 'win' : process.platform;
-  const name = `${os === 'darwin' && process.arch === 'arm64' ? 'node-bin' : 'node'}-${os}-${process.arch}`;
-  return `node-${major}@npm:${name}@${major}`;
 }
 
 /** Consumers must work without the flags and module paths of this test run. */

@@ -5,7 +5,6 @@ import ts from 'typescript';
 import { exampleWith } from '../support/documentation.js';
 import {
   nestPackages,
-  nodePackage,
   OPTIONAL_PEERS,
   pinned,
   run,
@@ -16,25 +15,20 @@ import {
   type Sandbox,
 } from './project.js';
 
-interface Versions {
-  readonly nest: NestMajor;
-  readonly node: number;
-}
-
-/** Defines a group of tests. `runNode` runs that version of Node.js in the project of that version of Nest. */
-type Group = (runNode: (...args: string[]) => Promise<string>, versions: Versions) => void;
+/** Defines a group of tests. `runNode` runs Node.js in the project of that version of Nest. */
+type Group = (runNode: (...args: string[]) => Promise<string>, nest: NestMajor) => void;
 
 const EXPORTS = JSON.stringify({ subpaths: SUBPATHS, peers: OPTIONAL_PEERS });
 const JEST = ['../node_modules/jest/bin/jest.js', '--runInBand', '--cacheDirectory=../jest-cache', '--runTestsByPath'];
 const VM_MODULES = '--experimental-vm-modules';
 
-/** Returns a sandbox with a project for each of these versions of Nest, and these versions of Node.js. */
-export function useProjects(majors: readonly NestMajor[], nodeMajors: readonly number[]): Sandbox {
+/** Returns a sandbox with a project for each of these versions of Nest. */
+export function useProjects(majors: readonly NestMajor[]): Sandbox {
   const sandbox = useSandbox();
   beforeAll(async () => {
     // Installed above the projects, so that all of them find the runners.
-    const runners = [pinned('jest'), pinned('@golevelup/ts-jest'), VITEST, '@golevelup/ts-vitest@4.0.0'];
-    await sandbox.install('.', [...runners, ...nodeMajors.map(nodePackage)]);
+    const runners = [pinned('jest'), pinned('@golevelup/ts-jest'), VITEST, '@golevelup/ts-vitest@4.0.2'];
+    await sandbox.install('.', runners);
     for (const nest of majors) {
       const packages = nestPackages(nest, 'platform-express', 'testing', 'schedule');
       await sandbox.createProject(nest, packages, { resolvePeers: true });
@@ -43,12 +37,11 @@ export function useProjects(majors: readonly NestMajor[], nodeMajors: readonly n
   return sandbox;
 }
 
-/** Defines groups of tests for one pair of versions. */
-export function testOn(sandbox: Sandbox, { nest, node }: Versions, groups: readonly Group[]): void {
-  const runNode = (...args: string[]) =>
-    run(sandbox.path(`node_modules/node-${node}/bin/node`), args, sandbox.path(`nest-${nest}`));
-  describe(`Nest ${nest} on Node ${node}`, () => {
-    for (const group of groups) group(runNode, { nest, node });
+/** Defines groups of tests for one version of Nest. */
+export function testOn(sandbox: Sandbox, nest: NestMajor, groups: readonly Group[]): void {
+  const runNode = (...args: string[]) => run(process.execPath, args, sandbox.path(`nest-${nest}`));
+  describe(`Nest ${nest}`, () => {
+    for (const group of groups) group(runNode, nest);
   });
 }
 
@@ -58,7 +51,7 @@ export const applications: Group = (runNode) => {
   });
 };
 
-export const features: Group = (runNode, { nest, node }) => {
+export const features: Group = (runNode, nest) => {
   const esmOnly = nest >= 12;
 
   test.each([
@@ -84,17 +77,15 @@ export const features: Group = (runNode, { nest, node }) => {
     await runNode(...args);
   });
 
-  // Jest can require ESM only with the flag, and only since Node 24.9.
-  if (!esmOnly || node >= 24) {
-    test('Jest runs a CommonJS spec', async () => {
-      await runNode(...(esmOnly ? [VM_MODULES] : []), ...JEST, 'jest.spec.cjs');
-    });
-  }
+  // Jest can require ESM only with the flag.
+  test('Jest runs a CommonJS spec', async () => {
+    await runNode(...(esmOnly ? [VM_MODULES] : []), ...JEST, 'jest.spec.cjs');
+  });
 
-  // As before Node 20.19 and 22.12, where require() loads the CommonJS build and cannot load Nest 12.
+  // Like Jest without that flag, require() then loads the CommonJS build, and cannot load Nest 12.
   const requiring = esmOnly ? [] : ['application.cjs', 'require-all.cjs', 'two-builds.mjs'];
   test.each(['application.mjs', ...requiring])('%s runs without require(esm)', async (file) => {
-    await runNode('--no-experimental-require-module', file, EXPORTS);
+    await runNode('--no-require-module', file, EXPORTS);
   });
 };
 

@@ -9,7 +9,7 @@ import { postgresSchema, postgresStore } from 'nestjs-distributed-lock/postgres'
 import { MysqlServer } from '../../tools/servers/mysql-server.js';
 import { PostgresServer } from '../../tools/servers/postgres-server.js';
 import { blocksOf } from '../support/documentation.js';
-import { nodePackage, pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
+import { pinned, pinnedVersion, run, TIMEOUT_MS, useSandbox } from './project.js';
 import { PRISMA_SCHEMA, SQL_APPLICATIONS } from './sql-applications.js';
 
 jest.setTimeout(TIMEOUT_MS);
@@ -27,12 +27,8 @@ const PACKAGES = [
   ...['pg', 'mysql2', 'knex', 'kysely', 'drizzle-orm', 'typeorm', '@nestjs/typeorm'].map(pinned),
   ...['sequelize', 'sequelize-typescript', '@prisma/client', '@prisma/adapter-pg'].map(pinned),
   `prisma@${pinnedVersion('@prisma/client')}`,
-  ...['core', 'decorators', 'postgresql'].map(
-    (name) => `@mikro-orm/${name}@${pinnedVersion('@mikro-orm/core@latest')}`,
-  ),
+  ...['core', 'decorators', 'postgresql'].map((name) => `@mikro-orm/${name}@${pinnedVersion('@mikro-orm/core')}`),
   ...['@mikro-orm/nestjs@latest', '@nestjs/sequelize@12', '@nestjs/config'].map(pinned),
-  // For MikroORM 7.
-  nodePackage(22),
 ];
 const COMPILER_OPTIONS = {
   module: 'nodenext',
@@ -57,9 +53,9 @@ const sections = readFileSync(PAGE, 'utf8')
   .filter(({ code }) => code[0]?.includes('class AppModule'))
   .map(({ library, code }) => ({ library, module: code[0]!, transaction: code[1]! }));
 
-/** Runs Node.js 22 in the project. `assignment` sets an environment variable, as `NAME=value`. */
+/** Runs Node.js in the project. `assignment` sets an environment variable, as `NAME=value`. */
 const runNode = (assignment: string, ...args: string[]) =>
-  run('env', [assignment, sandbox.path('node_modules/node-22/bin/node'), ...args], sandbox.path());
+  run('env', [assignment, process.execPath, ...args], sandbox.path());
 
 beforeAll(async () => {
   await sandbox.install('.', [sandbox.tarball, ...PACKAGES]);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /** The store, the network and the faults of one run. All times are in milliseconds. */
 export interface Environment {

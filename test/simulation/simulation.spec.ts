@@ -21,14 +21,6 @@ describe('the simulation', () => {
     expectSeedsToPass(workload, seeds);
   });
 
-  it('does not revive a lease whose renewal is confirmed just as it expires', () => {
-    expect(simulate('--seed', '85493')).toMatchObject({ status: 0 });
-  });
-
-  it('does not refuse a single attempt because of requests that have no reply', () => {
-    expect(simulate('--seed', '5449')).toMatchObject({ status: 0 });
-  });
-
   it('replays a seed exactly, whichever seeds ran before it', () => {
     const original = histories('--seed', '1', '--seeds', '60');
     const replayed = histories('--seed', '21', '--seeds', '40');

@@ -27,7 +27,7 @@ export function compiled(source: string): string {
     packages: 'external',
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
   });
   // At once: other specs may be starting the same program.
   renameSync(own, file);

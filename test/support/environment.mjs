@@ -1,19 +1,8 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { TestEnvironment } from 'jest-environment-node';
 import { VARIANTS } from '../../scripts/test-variants.mjs';
 
 // npm exports this setting of .npmrc. The package tests must resolve peer dependencies as a user's npm does.
 delete process.env.npm_config_legacy_peer_deps;
-
-const usedStorages = new Set();
-
-for (const method of ['run', 'enterWith']) {
-  const original = AsyncLocalStorage.prototype[method];
-  AsyncLocalStorage.prototype[method] = function (...args) {
-    usedStorages.add(this);
-    return original.apply(this, args);
-  };
-}
 
 /** Never calls back, which the language permits. */
 class InertFinalizationRegistry {
@@ -93,10 +82,6 @@ export default class Environment extends TestEnvironment {
   }
 
   async teardown() {
-    // Before Node 24, every storage that was ever used slows down each promise, and each spec loads new storages.
-    for (const storage of usedStorages) storage.disable();
-    usedStorages.clear();
-
     // A spec's copy of `process` never emits 'exit'.
     const leftovers = this.#servers.filter(({ pid }) => pid !== 0);
     await Promise.all(leftovers.map((server) => server.kill()));

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { inspect } from 'node:util';
 import * as v8 from 'node:v8';
 import { deserialize } from '../../lib/utils/serialization/deserialize.js';
@@ -23,11 +23,11 @@ describe.each<[string, Copy]>([
   ['from version 15 of v8.serialize()', (data) => deserialize(withVersion(15, v8.serialize(data)))],
   ['from version 16 of v8.serialize()', (data) => deserialize(withVersion(16, v8.serialize(data)))],
 ])('%s', (_, copy) => {
-  it('random data is preserved', () => {
+  it('random data is preserved', async () => {
     const types = { withBigInt: true, withDate: true, withMap: true, withSet: true, withTypedArray: true };
     const data = fc.anything({ ...types, withSparseArray: true, stringUnit: 'binary' });
     const property = fc.property(data, (value) => expect(show(copy(value))).toBe(show(value)));
-    fc.assert(property, { seed: 1, numRuns: 300 });
+    await fc.assert(property, { seed: 1, numRuns: 300 });
   });
 
   it.each<[string, unknown]>([

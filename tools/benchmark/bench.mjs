@@ -13,8 +13,6 @@ import { place, placement } from './support/placement.mjs';
 import { withRoundTrip } from './support/round-trip.mjs';
 import { request, startWorker } from './support/worker.mjs';
 
-/** In earlier versions, an AsyncLocalStorage slows every promise of its process. */
-const MIN_NODE_FOR_PAGE = 24;
 const names = Object.keys(SUITES).filter((name) => name !== 'against');
 
 const usage = `Usage: npm run bench [-- options]
@@ -27,7 +25,7 @@ Options:
   --quick             few rounds and no warm-up: shows whether it works, not how fast
   --json <file>       also writes the results to a file
   --from <file>       reads the results from such a file instead of measuring
-  --page              writes all figures and charts of docs/performance.md; needs a complete run on Node ${MIN_NODE_FOR_PAGE} or later
+  --page              writes all figures and charts of docs/performance.md; needs a complete run
   --help              this text`;
 
 const definitions = {
@@ -49,15 +47,7 @@ function check({ against, only, from, quick, page, 'round-trip': roundTrips }) {
   if (against && (only || roundTrips)) return '--against has its own scenarios: leave out --only and --round-trip.';
   if (page && (against || only || quick))
     return '--page needs a complete run: leave out --against, --only and --quick.';
-  if (page) return checkNodeForPage(from ? readRun(from).machine.node : `Node ${process.version}`);
   return undefined;
-}
-
-function checkNodeForPage(node) {
-  const major = Number(node.match(/\d+/)[0]);
-  return major < MIN_NODE_FOR_PAGE
-    ? `--page needs a run on Node ${MIN_NODE_FOR_PAGE} or later, not on ${node}.`
-    : undefined;
 }
 
 function readRun(file) {

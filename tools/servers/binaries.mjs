@@ -98,11 +98,6 @@ export function findChromium() {
 }
 
 const hasMariadb = () => ['mariadbd', 'mariadb-install-db'].every(findBinary);
-// From version 13, the package includes its addon.
-const hasBetterSqlite3 = () =>
-  ['build/Release/better_sqlite3.node', 'prebuilds'].some((path) =>
-    existsSync(new URL(`../../node_modules/better-sqlite3/${path}`, import.meta.url)),
-  );
 
 const DETECTORS = {
   memory: () => true,
@@ -117,7 +112,7 @@ const DETECTORS = {
   mongodb: findMongod,
   etcd: () => ['etcd', 'etcdctl'].every(findBinary),
   zookeeper: findZookeeper,
-  sqlite: hasBetterSqlite3,
+  sqlite: () => true,
   rabbitmq: findRabbitmq,
   chromium: findChromium,
 };

@@ -30,7 +30,6 @@ const STORE_SERVERS = {
 };
 const SERVERS = {
   ...STORE_SERVERS,
-  sqlite: { title: 'better-sqlite3', manual: 'install Python and a C++ compiler, then run npm run setup:servers' },
   pgbouncer: { title: 'PgBouncer', apt: 'pgbouncer', brew: 'pgbouncer' },
   mariadb: { title: 'MariaDB', apt: 'mariadb-server', brew: 'mariadb' },
   mysql8: {

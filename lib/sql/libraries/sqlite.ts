@@ -11,7 +11,7 @@ interface Sqlite {
   exec(): unknown;
   /** better-sqlite3. */
   readonly inTransaction?: boolean;
-  /** `node:sqlite`, from Node 22.16. */
+  /** `node:sqlite`. */
   readonly isTransaction?: boolean;
 }
 

@@ -161,8 +161,7 @@ export class ConformanceContext {
 
   /** Starts a waiting acquisition, and resolves when the store reports that it is queued. */
   async queue(store: LockStore, key: string, options?: RequestOptions): Promise<Queued> {
-    let onContended: () => void = () => undefined;
-    const contended = new Promise<void>((resolve) => (onContended = resolve));
+    const { promise: contended, resolve: onContended } = Promise.withResolvers<void>();
     const onStatus: AcquireRequest['onStatus'] = (status) => {
       if (status.kind === 'contended' && status.queued !== false) onContended();
     };

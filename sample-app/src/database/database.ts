@@ -1,6 +1,5 @@
+import { DatabaseSync } from 'node:sqlite';
 import { Logger, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
-// The API of `node:sqlite`, on Node 20 too.
-import { DatabaseSync, type DatabaseSyncInstance } from '@photostructure/sqlite';
 import { CompiledQuery, Kysely, PostgresDialect } from 'kysely';
 import { Pool } from 'pg';
 import { forKysely, ImmediateSqliteDialect } from './sqlite.dialect.js';
@@ -34,7 +33,7 @@ export class Database extends Kysely<unknown> implements OnModuleInit, OnApplica
   }
 }
 
-function openFile(file: string): DatabaseSyncInstance {
+function openFile(file: string): DatabaseSync {
   const connection = new DatabaseSync(file, { timeout: 5_000 });
   // Lets other instances read while one writes.
   connection.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL');

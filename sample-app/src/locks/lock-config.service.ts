@@ -1,6 +1,5 @@
 import { Injectable } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
-import { DatabaseSync } from '@photostructure/sqlite';
 import type { LockModuleOptions, LockOptionsFactory, LockStore } from 'nestjs-distributed-lock';
 import { postgresStore } from 'nestjs-distributed-lock/postgres';
 import { redisStore } from 'nestjs-distributed-lock/redis';
@@ -26,7 +25,7 @@ export function createStore(location: string): LockStore {
   const scheme = /^(\w+):\/\//.exec(location)?.[1];
   switch (scheme) {
     case undefined:
-      return sqliteStore({ filename: location, driver: DatabaseSync });
+      return sqliteStore({ filename: location, driver: 'node:sqlite' });
     case 'redis':
     case 'rediss':
       return redisStore({ url: location });

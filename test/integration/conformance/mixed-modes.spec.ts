@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { afterAll, describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { modeOf, type LockStore, type StoreHold } from '../../../lib/core/contract/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
@@ -84,15 +84,15 @@ class Callers {
 }
 
 const server = hasServer('redis') ? await sharedRedis() : undefined;
-const folder = hasServer('sqlite') ? mkdtempSync(join(tmpdir(), 'lock-modes-')) : undefined;
+const folder = mkdtempSync(join(tmpdir(), 'lock-modes-'));
 const stores: Readonly<Record<string, LockStore>> = {
   memory: memoryStore(),
   ...(server && { redis: redisStore({ url: server.url, commandTimeout: '10s', reservationTtl: '10s' }) }),
-  ...(folder && { sqlite: sqliteStore({ filename: join(folder, 'locks.db'), commandTimeout: '10s' }) }),
+  sqlite: sqliteStore({ filename: join(folder, 'locks.db'), commandTimeout: '10s' }),
 };
 afterAll(async () => {
   await Promise.all(Object.values(stores).map((store) => store.close()));
-  if (folder) rmSync(folder, { recursive: true });
+  rmSync(folder, { recursive: true });
   await server?.stop();
 });
 
@@ -104,7 +104,7 @@ const steps = fc.array(
 describe('a queue of mixed modes grants the key as the model predicts', () => {
   test.each(Object.entries(stores))('%s', async (name, store) => {
     await store.open();
-    const property = fc.asyncProperty(steps, async (sequence) => {
+    const property = fc.property(steps, async (sequence) => {
       const [model, callers] = [new Model(), new Callers(store, randomUUID())];
       for (const step of sequence) {
         model.take(step);

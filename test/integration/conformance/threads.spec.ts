@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../../../tools/servers/binaries.mjs';
 
 const folder = mkdtempSync(join(tmpdir(), 'lock-threads-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -35,10 +34,8 @@ test('a memory store excludes only its own thread, and declares that', async () 
   expect(await holders()).toBe(2);
 });
 
-if (hasServer('sqlite')) {
-  test('a store that declares a wider reach excludes other threads too', async () => {
-    const filename = join(folder, 'locks.db');
-    expect(sqliteStore({ filename }).guarantees.reach).toBe('host');
-    expect(await holders(filename)).toBe(1);
-  });
-}
+test('a store that declares a wider reach excludes other threads too', async () => {
+  const filename = join(folder, 'locks.db');
+  expect(sqliteStore({ filename }).guarantees.reach).toBe('host');
+  expect(await holders(filename)).toBe(1);
+});

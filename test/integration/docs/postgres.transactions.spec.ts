@@ -12,13 +12,11 @@ import { concatMap, defer, finalize, lastValueFrom, map, pipe, tap, type Operato
 import request from 'supertest';
 import { DataSource, type EntityManager } from 'typeorm';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { examples, exampleWith, runnable } from '../../support/documentation.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { until } from '../../support/time.js';
 
-await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, Transactional, TransactionHost } = await import('@nestjs-cls/transactional');
 const { TransactionalAdapterTypeOrm } = await import('@nestjs-cls/transactional-adapter-typeorm');

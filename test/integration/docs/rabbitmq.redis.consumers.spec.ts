@@ -3,13 +3,11 @@ import { ParseIntPipe, UseInterceptors, type DynamicModule, type NestInterceptor
 import { NestFactory } from '@nestjs/core';
 import { connect, type ChannelModel, type ConfirmChannel } from 'amqplib';
 import { finalize } from 'rxjs';
-import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { consumerCases, ConsumerGuide, payments, type Edits } from '../../support/consumer-guide.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { RabbitmqServer } from '../../../tools/servers/rabbitmq-server.js';
 import { until } from '../../support/time.js';
 
-await shareNestWithCommonJs();
 const { Nack } = await import('@golevelup/nestjs-rabbitmq');
 
 const guide = new ConsumerGuide();

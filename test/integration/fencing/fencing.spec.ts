@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import { DatabaseSync } from '@photostructure/sqlite';
 import Database from 'better-sqlite3';
 import { Redis } from 'ioredis';
 import { CamelCasePlugin, Kysely, MysqlDialect, PostgresDialect, SqliteDialect, type Dialect } from 'kysely';
@@ -10,6 +9,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { text } from 'node:stream/consumers';
 import pg from 'pg';
 import { Column, DataSource, Entity, PrimaryColumn, type DataSourceOptions } from 'typeorm';
@@ -169,8 +169,8 @@ const betterSqlite3Clients: Client[] = [
 describe.each<Client>([
   ...(hasServer('postgres') ? postgresClients : []),
   ...(hasServer('mysql') ? mysqlClients : []),
-  ...(hasServer('sqlite') ? betterSqlite3Clients : []),
-  ['SQLite, the node:sqlite API', () => closing(new DatabaseSync(file), 'close')],
+  ...betterSqlite3Clients,
+  ['SQLite, node:sqlite', () => closing(new DatabaseSync(file), 'close')],
 ])('fencedRow() on %s', (_, connect) => {
   let db: SqlClient;
   let other: SqlClient;

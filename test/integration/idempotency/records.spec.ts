@@ -40,14 +40,12 @@ if (hasServer('mysql')) {
   });
 }
 
-if (hasServer('sqlite')) {
-  const folder = mkdtempSync(join(tmpdir(), 'records-'));
-  afterAll(() => rmSync(folder, { recursive: true }));
-  recordConformance('sqlite', {
-    createStore: () => sqliteRecords({ filename: join(folder, 'records.db') }),
-    watches: false,
-  });
-}
+const folder = mkdtempSync(join(tmpdir(), 'records-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+recordConformance('sqlite', {
+  createStore: () => sqliteRecords({ filename: join(folder, 'records.db') }),
+  watches: false,
+});
 
 function shared() {
   const { acquire, complete, release, extend, inspect, forget, watch } = memory;

@@ -102,16 +102,15 @@ it('the memory store reports the expired lease of another owner', async () => {
   expect(await records.acquire('key', 'next', '', MINUTE)).toEqual(TAKEOVER);
 });
 
-if (hasServer('sqlite'))
-  it('SQLite sweeps an expired lease after ten minutes', async () => {
-    const backend = new SqliteBackend();
-    cleanUps.push(() => backend.stop());
-    const records = await opened(sqliteRecords({ filename: backend.filename }));
-    await records.acquire('old', 'crashed', '', MINUTE);
-    await records.acquire('recent', 'crashed', '', 3 * MINUTE);
-    const database = new Database(backend.filename);
-    database.exec(`UPDATE idempotency_record SET expires_at = expires_at - ${12 * MINUTE}`).close();
-    for (const key of ['a', 'b', 'c']) await records.acquire(key, 'other', '', MINUTE);
-    expect(await records.acquire('old', 'next', '', MINUTE)).toEqual({ state: 'acquired' });
-    expect(await records.acquire('recent', 'next', '', MINUTE)).toEqual(TAKEOVER);
-  });
+it('SQLite sweeps an expired lease after ten minutes', async () => {
+  const backend = new SqliteBackend();
+  cleanUps.push(() => backend.stop());
+  const records = await opened(sqliteRecords({ filename: backend.filename }));
+  await records.acquire('old', 'crashed', '', MINUTE);
+  await records.acquire('recent', 'crashed', '', 3 * MINUTE);
+  const database = new Database(backend.filename);
+  database.exec(`UPDATE idempotency_record SET expires_at = expires_at - ${12 * MINUTE}`).close();
+  for (const key of ['a', 'b', 'c']) await records.acquire(key, 'other', '', MINUTE);
+  expect(await records.acquire('old', 'next', '', MINUTE)).toEqual({ state: 'acquired' });
+  expect(await records.acquire('recent', 'next', '', MINUTE)).toEqual(TAKEOVER);
+});

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { randomUUID } from 'node:crypto';
 import { LIBRARIES, type Address } from '../../support/orms/libraries.mjs';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
@@ -39,7 +39,7 @@ export function bank(dialect: BankConfig['dialect'], address: () => Address, nam
       const rows = accounts.map((id) => `('${id}', ${OPENING_BALANCE})`);
       await query(`INSERT INTO ${table()} (id, balance) VALUES ${rows.join(', ')}`);
       const pairs = fc.shuffledSubarray(accounts, { minLength: 2, maxLength: 2 });
-      const plan = fc.sample(fc.tuple(pairs, fc.integer({ min: 1, max: 50 })), {
+      const plan = await fc.sample(fc.tuple(pairs, fc.integer({ min: 1, max: 50 })), {
         numRuns: ROUNDS.length * PROCESSES * TRANSFERS_PER_PROCESS,
         seed: Number(process.env['FAULT_SEED'] ?? 1),
       });

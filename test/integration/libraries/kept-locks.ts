@@ -13,14 +13,12 @@ import { IdempotencyService } from '../../../lib/idempotency/index.js';
 import { DistributedLock, keepLocks, LockKey, LockService } from '../../../lib/index.js';
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { stack } from '../../support/nest/application.js';
 import { Accounts, compileBank, ONCE, race, type Ledger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, type IsolationLevel } from '../../support/orms/transactions.mjs';
 import { nextTurn } from '../../support/time.js';
 
-await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const cls = await import('@nestjs-cls/transactional');
 const { TransactionalAdapterTypeOrm } = await import('@nestjs-cls/transactional-adapter-typeorm');

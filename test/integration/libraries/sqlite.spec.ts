@@ -1,9 +1,9 @@
 import { afterAll } from '@jest/globals';
-import { DatabaseSync } from '@photostructure/sqlite';
 import Database from 'better-sqlite3';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { sqliteRecords, sqliteSchema, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { applicationTables, everyLibrary } from './features.js';
 

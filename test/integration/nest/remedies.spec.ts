@@ -16,7 +16,6 @@ import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js
 import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { shareNestWithCommonJs } from '../../support/commonjs-neighbours.js';
 import { pages } from '../../support/documentation.js';
 import { failureOf } from '../../support/failure.js';
 import { ErrorLog, Gauge, keysOf, lockModule, stack } from '../../support/nest/application.js';
@@ -24,7 +23,6 @@ import { grpcEndpoint, type GrpcEndpoint } from '../../support/nest/grpc.js';
 import { elapse, until } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
-await shareNestWithCommonJs();
 const { ClsModule } = await import('nestjs-cls');
 const { ClsPluginTransactional, NoOpTransactionalAdapter, Transactional } = await import('@nestjs-cls/transactional');
 

@@ -84,67 +84,58 @@ for (const { name, start, store, owners, hooks, others, otherClient } of servers
   });
 }
 
-if (hasServer('sqlite')) {
-  describe('sqliteStore', () => {
-    const folder = mkdtempSync(join(tmpdir(), 'lock-pools-'));
-    const filename = join(folder, 'app.db');
-    afterEach(endAll);
-    afterAll(() => rmSync(folder, { recursive: true }));
+describe('sqliteStore', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'lock-pools-'));
+  const filename = join(folder, 'app.db');
+  afterEach(endAll);
+  afterAll(() => rmSync(folder, { recursive: true }));
 
-    it('takes the file of a database that returns bigints', async () => {
-      const database = new Database(filename).defaultSafeIntegers();
-      ends.push(() => database.close());
-      await excludes(
-        await opened(sqliteStore({ database: database as never })),
-        await opened(sqliteStore({ filename })),
-      );
-    });
-
-    it("is unavailable during the application's write transaction, unless it has a file of its own", async () => {
-      const database = new Database(filename);
-      ends.push(() => database.close());
-      const shared = await opened(sqliteStore({ database, commandTimeout: '50ms' }));
-      const separate = await opened(sqliteStore({ filename: join(folder, 'locks.db') }));
-      database.exec('BEGIN IMMEDIATE');
-      await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Store });
-      expect(await (await take(separate, 'key')).release()).toBe(true);
-      database.exec('ROLLBACK');
-    });
-
-    it.each([
-      [
-        'a file besides',
-        () => ({ database: new Database(filename), filename }),
-        /both database and filename are given/,
-      ],
-      [
-        'a driver besides',
-        () => ({ database: new Database(filename), driver: Database }),
-        /driver is for filename\. A database has its own/,
-      ],
-      ['a database in memory', () => ({ database: new Database(':memory:') }), /database is in memory.*memoryStore/],
-      [
-        'a database that is closed',
-        () => ({ database: new Database(filename).close() }),
-        /file name of database could not be read/,
-      ],
-      [
-        'a pool',
-        () => ({ database: new pg.Pool() }),
-        /database is not a database of better-sqlite3 or node:sqlite.*Pass filename/,
-      ],
-      [
-        'a Knex instance in memory',
-        () => ({
-          database: knex({ client: 'better-sqlite3', connection: { filename: ':memory:' }, useNullAsDefault: true }),
-        }),
-        /database is in memory/,
-      ],
-    ])('refuses %s', (_, options, says) => {
-      expect(() => sqliteStore(options() as never)).toThrow(says);
-    });
+  it('takes the file of a database that returns bigints', async () => {
+    const database = new Database(filename).defaultSafeIntegers();
+    ends.push(() => database.close());
+    await excludes(await opened(sqliteStore({ database: database as never })), await opened(sqliteStore({ filename })));
   });
-}
+
+  it("is unavailable during the application's write transaction, unless it has a file of its own", async () => {
+    const database = new Database(filename);
+    ends.push(() => database.close());
+    const shared = await opened(sqliteStore({ database, commandTimeout: '50ms' }));
+    const separate = await opened(sqliteStore({ filename: join(folder, 'locks.db') }));
+    database.exec('BEGIN IMMEDIATE');
+    await expect(take(shared, 'key')).rejects.toMatchObject({ code: LockErrorCode.Store });
+    expect(await (await take(separate, 'key')).release()).toBe(true);
+    database.exec('ROLLBACK');
+  });
+
+  it.each([
+    ['a file besides', () => ({ database: new Database(filename), filename }), /both database and filename are given/],
+    [
+      'a driver besides',
+      () => ({ database: new Database(filename), driver: Database }),
+      /driver is for filename\. A database has its own/,
+    ],
+    ['a database in memory', () => ({ database: new Database(':memory:') }), /database is in memory.*memoryStore/],
+    [
+      'a database that is closed',
+      () => ({ database: new Database(filename).close() }),
+      /file name of database could not be read/,
+    ],
+    [
+      'a pool',
+      () => ({ database: new pg.Pool() }),
+      /database is not a database of better-sqlite3 or node:sqlite.*Pass filename/,
+    ],
+    [
+      'a Knex instance in memory',
+      () => ({
+        database: knex({ client: 'better-sqlite3', connection: { filename: ':memory:' }, useNullAsDefault: true }),
+      }),
+      /database is in memory/,
+    ],
+  ])('refuses %s', (_, options, says) => {
+    expect(() => sqliteStore(options() as never)).toThrow(says);
+  });
+});
 
 it('reports a DataSource that is not initialized', () => {
   const says = /is a DataSource of TypeORM that is not initialized\. Await its initialize\(\) first; in Nest/;

@@ -29,7 +29,7 @@ async function sqliteFile(): Promise<string> {
 // SQLite stands for the SQL stores, which keep their holds in the same class.
 const STORES: [store: string, isInstalled: boolean, start: () => Promise<string>][] = [
   ['memory', true, async () => ''],
-  ['sqlite', hasServer('sqlite'), sqliteFile],
+  ['sqlite', true, sqliteFile],
   ['redis', hasServer('redis'), () => urlOf(RedisServer.start())],
   ['redlock', hasServer('redis'), () => urlOf(RedisServer.start())],
   ['mongodb', hasServer('mongodb'), () => urlOf(MongodbServer.start())],

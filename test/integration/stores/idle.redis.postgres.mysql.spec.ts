@@ -1,5 +1,4 @@
 // A NAT gateway forgets a connection that has been silent for a few minutes, and drops its later packets.
-import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
@@ -20,29 +19,16 @@ import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import type { TestServer } from '../../../tools/servers/test-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { keepAlivesTo } from '../../support/keep-alives.js';
 import { until } from '../../support/time.js';
 import { locks, records, startAndUse, type Feature } from './sql-features.js';
 
-const ESTABLISHED = '01';
-const KEEP_ALIVE_TIMER = '02';
-const TICKS_PER_SECOND = 100;
 const patient = { commandTimeout: '10s', connectTimeout: '10s' } as const;
 
 const servers = await Promise.all([RedisServer.start(), PostgresServer.start(), MysqlServer.start()]);
 const [redisServer, postgresServer, mysqlServer] = servers;
 const cleanUps = useCleanUps();
 afterAll(() => Promise.all(servers.map((server) => server.stop())));
-
-/** Returns the seconds until the next TCP keep-alive of each connection to a local port, as Linux reports them. */
-function keepAlivesTo(port: number): number[] {
-  const rows = readFileSync('/proc/net/tcp', 'utf8').trim().split('\n').slice(1);
-  return rows.flatMap((row) => {
-    const [, , remote = '', state, , timer = ''] = row.trim().split(/\s+/);
-    if (state !== ESTABLISHED || Number.parseInt(remote.split(':')[1]!, 16) !== port) return [];
-    const [kind, ticks = ''] = timer.split(':');
-    return kind === KEEP_ALIVE_TIMER ? Number.parseInt(ticks, 16) / TICKS_PER_SECOND : Infinity;
-  });
-}
 
 async function expectKeepAlives(server: TestServer, create: (url: string) => Feature): Promise<void> {
   const proxy = await TcpProxy.start(server.port);

@@ -118,14 +118,12 @@ if (hasServer('mysql')) {
   keepsApart('the database on MySQL', stores, (name) => ({ ...options, connection: withPath(url, name) }));
 }
 
-if (hasServer('sqlite')) {
-  const { filename } = await started(new SqliteBackend());
-  keepsApart('the table on SQLite', [sqliteStore, sqliteRecords], (name, feature) => ({
-    filename,
-    table: `${feature}_${name}`,
-    commandTimeout: PATIENT.commandTimeout,
-  }));
-}
+const { filename } = await started(new SqliteBackend());
+keepsApart('the table on SQLite', [sqliteStore, sqliteRecords], (name, feature) => ({
+  filename,
+  table: `${feature}_${name}`,
+  commandTimeout: PATIENT.commandTimeout,
+}));
 
 if (hasServer('mongodb')) {
   const server = await started(MongodbServer.start());

@@ -85,7 +85,7 @@ async function endingProxy(): Promise<{ readonly url: string; ended: () => numbe
     near.on('error', () => far.destroy()).on('close', () => far.destroy());
     far.on('error', () => near.destroy()).on('close', () => near.end());
     near.pipe(far);
-    far.on('data', (data) => {
+    far.on('data', (data: Buffer) => {
       if (!ends || !data.includes(READY)) {
         near.write(data);
         return;

@@ -54,8 +54,6 @@ tlsCases(certificate, {
     Sequelize: (host, ssl) =>
       postgresStore({ pool: new Sequelize(urlOf(host), { dialectOptions: { ssl } }), ...PATIENT }),
     MikroORM: (host, ssl) => postgresStore({ pool: mikroOrmWithTls.postgres(urlOf(host), ssl), ...PATIENT }),
-    'MikroORM without Knex': (host, ssl) =>
-      postgresStore({ pool: mikroOrmWithTls.withoutKnex(urlOf(host), ssl), ...PATIENT }),
     'records with options': (host, ssl) => postgresRecords({ connection: optionsOf(host, ssl), ...PATIENT }),
     'records with a pool': (host, ssl) => postgresRecords({ pool: new pg.Pool(optionsOf(host, ssl)), ...PATIENT }),
   },

@@ -9,8 +9,10 @@ import { Redis } from 'ioredis';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { createCertificate } from '../../support/certificate.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { keepAlivesTo } from '../../support/keep-alives.js';
 import { clientOfAddress, LIBRARIES } from '../../support/stores/redis/installed-clients.js';
 import { take } from '../../support/stores/requests.js';
 import { until } from '../../support/time.js';
@@ -202,13 +204,15 @@ describe.each(LIBRARIES)('if only %s is installed', (library) => {
     expect(inspect(error, { depth: 20, showHidden: true })).not.toContain('hunter2');
   });
 
-  if (library.startsWith('ioredis')) return;
+  if (process.platform !== 'linux') return;
 
-  it('an idle TLS connection sends PING, because it gets no TCP keep-alive', async () => {
-    await open({ url: `rediss://${secureServer}`, options: { tls: { ca } } });
-    const pinging = async () => String(await inspectors.TLS.client('LIST')).match(/ cmd=ping /g)?.length ?? 0;
-    // One connection is for requests, and one for notifications.
-    await until(async () => (await pinging()) === 2, 30_000);
+  it('an idle TLS connection sends a keep-alive within 10 s', async () => {
+    const proxy = await TcpProxy.start(secure.port);
+    cleanUps.push(() => proxy.stop());
+    await open({ url: `rediss://app:${escaped}@127.0.0.1:${proxy.port}`, options: { tls: { ca } } });
+    // Until its last packet is acknowledged, a socket shows the retransmission timer.
+    await until(() => keepAlivesTo(proxy.port).every((seconds) => seconds <= 10), 5_000);
+    expect(keepAlivesTo(proxy.port)).not.toHaveLength(0);
   });
 });
 

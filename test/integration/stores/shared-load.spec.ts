@@ -622,16 +622,14 @@ if (hasServer('mysql')) {
   });
 }
 
-if (hasServer('sqlite')) {
-  describe('sqlite', () => {
-    const backend = useBackend(() => new SqliteBackend());
-    const createStore = (): LockStore => sqliteStore({ filename: backend().filename });
-    const setLastToken = (token: bigint) =>
-      new Database(backend().filename).exec(`UPDATE distributed_lock_fence SET last = ${token}`).close();
-    servesEveryCaller(backend, createStore);
-    batchesChanges(createStore, setLastToken, SqliteTable.prototype);
-  });
-}
+describe('sqlite', () => {
+  const backend = useBackend(() => new SqliteBackend());
+  const createStore = (): LockStore => sqliteStore({ filename: backend().filename });
+  const setLastToken = (token: bigint) =>
+    new Database(backend().filename).exec(`UPDATE distributed_lock_fence SET last = ${token}`).close();
+  servesEveryCaller(backend, createStore);
+  batchesChanges(createStore, setLastToken, SqliteTable.prototype);
+});
 
 if (hasServer('etcd')) {
   describe('etcd', () => {

@@ -5,7 +5,6 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { nodeRuntime } from '../../support/node-runtime.js';
 import { until } from '../../support/time.js';
 import { HOUR } from './sql-fixture.js';
 import { Fleet, type Member, type Turn } from './sqlite-fleet.js';
@@ -184,21 +183,16 @@ describe('processes that share an SQLite file', () => {
   }, 60_000);
 });
 
-describe('node:sqlite on Node 22', () => {
+describe('node:sqlite', () => {
   it('gives the same guarantees', async () => {
-    const execPath = await nodeRuntime(22);
-    const members = await Promise.all(
-      [1, 2, 3].map(() => fleet.start({ filename, driver: 'node:sqlite' }, { execPath })),
-    );
-    expect(await members[0]!.open()).toMatch(/^22\./);
+    const members = await Promise.all([1, 2, 3].map(() => fleet.start({ filename, driver: 'node:sqlite' })));
     const race = { key: 'stock', counter, times: 30, hold: 1, pause: 0 };
     expectOneAfterTheOther((await Promise.all(members.map((member) => member.race(race)))).flat());
   }, 240_000);
 
   it('shares a file with better-sqlite3 in another process', async () => {
-    const execPath = await nodeRuntime(22);
     const [builtIn, better, third] = await Promise.all([
-      fleet.start({ filename, driver: 'node:sqlite' }, { execPath }),
+      fleet.start({ filename, driver: 'node:sqlite' }),
       fleet.start({ filename, driver: 'better-sqlite3' }),
       fleet.start({ filename, driver: 'better-sqlite3' }),
     ]);
@@ -217,13 +211,12 @@ describe('node:sqlite on Node 22', () => {
   }, 240_000);
 
   it('has its busy and not-a-database errors recognized', async () => {
-    const execPath = await nodeRuntime(22);
     const broken = join(folder, 'broken.db');
     writeFileSync(broken, 'no database'.repeat(1_000));
-    await expect(fleet.start({ filename: broken, driver: 'node:sqlite' }, { execPath })).rejects.toThrow(
+    await expect(fleet.start({ filename: broken, driver: 'node:sqlite' })).rejects.toThrow(
       /LockStoreError.*is not an SQLite database/,
     );
-    const member = await fleet.start({ filename, driver: 'node:sqlite', commandTimeout: 100 }, { execPath });
+    const member = await fleet.start({ filename, driver: 'node:sqlite', commandTimeout: 100 });
     const other = new Database(filename);
     other.exec('BEGIN IMMEDIATE');
     await expect(member.acquire('k')).rejects.toThrow(/LockStoreError.*another connection/);

@@ -21,10 +21,7 @@ function request(key: string, ttl: number, wait: boolean, signal: AbortSignal): 
 }
 
 const commands = {
-  open: async () => {
-    await store.open();
-    return process.versions.node;
-  },
+  open: () => store.open(),
 
   async acquire(key: string, { ttl = 30_000, wait = true } = {}) {
     const controller = new AbortController();

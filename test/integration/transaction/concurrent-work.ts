@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { randomUUID } from 'node:crypto';
 import { LockContendedError, LockErrorCode } from '../../../lib/core/errors/index.js';
 import {
@@ -103,7 +103,7 @@ export function concurrentWork(name: string, { connect, modes, runs }: Database)
 
       const rollBack = () => Promise.all([mine.sql('ROLLBACK'), other.sql('ROLLBACK')]);
       await fc.assert(
-        fc.asyncProperty(branches, (plan) => check(plan).finally(rollBack)),
+        fc.property(branches, (plan) => check(plan).finally(rollBack)),
         { numRuns: runs, seed: Number(process.env['FAULT_SEED'] ?? 1) },
       );
     }, 240_000);

@@ -65,7 +65,6 @@ describe('the advice to run BEGIN IMMEDIATE', () => {
 
   it.each([
     ['a connection', () => refusal(first)],
-    // Like node:sqlite before Node.js 22.16.
     ['a connection that does not report its state', () => refusal({ prepare: first.prepare.bind(first), exec() {} })],
     ['a transaction of Drizzle', () => drizzle(first).transaction((tx) => [refusal(tx)])[0]],
   ])('includes a lock for %s', async (_, refuse) => {

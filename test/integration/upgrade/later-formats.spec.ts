@@ -277,31 +277,29 @@ if (hasServer('mysql')) {
   });
 }
 
-if (hasServer('sqlite')) {
-  describeSql('SQLite', () => {
-    const backend = useServer(async () => new SqliteBackend());
-    return async () => {
-      const { filename } = backend();
-      const database = new Database(filename);
-      cleanUps.push(() => database.close());
-      const query = async (sql: string) => {
-        const statement = database.prepare<[], Record<string, unknown>>(sql);
-        return statement.reader ? statement.all() : [{ ...statement.run() }];
-      };
-      return { store: sqliteStore({ filename }), records: sqliteRecords({ filename }), query };
-    };
-  });
-
-  it.each(['/39vewA=', 'zstd:KLUv/Q==', '!'])('the result %s of onceInTransaction() is done', async (result) => {
-    const database = new Database(':memory:');
+describeSql('SQLite', () => {
+  const backend = useServer(async () => new SqliteBackend());
+  return async () => {
+    const { filename } = backend();
+    const database = new Database(filename);
     cleanUps.push(() => database.close());
-    for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN']) database.exec(sql);
-    await onceInTransaction(database, 'key', () => 'first');
-    database.prepare('UPDATE distributed_lock_once SET result = ?').run(result);
-    await expect(onceInTransaction(database, 'key', () => 'second')).rejects.toMatchObject(NOT_REPLAYABLE);
-    expect(database.prepare('SELECT result FROM distributed_lock_once').all()).toEqual([{ result }]);
-  });
-}
+    const query = async (sql: string) => {
+      const statement = database.prepare<[], Record<string, unknown>>(sql);
+      return statement.reader ? statement.all() : [{ ...statement.run() }];
+    };
+    return { store: sqliteStore({ filename }), records: sqliteRecords({ filename }), query };
+  };
+});
+
+it.each(['/39vewA=', 'zstd:KLUv/Q==', '!'])('the result %s of onceInTransaction() is done', async (result) => {
+  const database = new Database(':memory:');
+  cleanUps.push(() => database.close());
+  for (const sql of [...sqliteSchema({ feature: 'once' }), 'BEGIN']) database.exec(sql);
+  await onceInTransaction(database, 'key', () => 'first');
+  database.prepare('UPDATE distributed_lock_once SET result = ?').run(result);
+  await expect(onceInTransaction(database, 'key', () => 'second')).rejects.toMatchObject(NOT_REPLAYABLE);
+  expect(database.prepare('SELECT result FROM distributed_lock_once').all()).toEqual([{ result }]);
+});
 
 if (hasServer('mongodb')) {
   describe('on MongoDB', () => {

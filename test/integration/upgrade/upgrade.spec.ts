@@ -75,7 +75,7 @@ function built(commit: string): string {
   // In that folder, the name of the package resolves to its own `dist`.
   const resolution = { bundle: true, packages: 'external' as const, external: ['nestjs-distributed-lock'] };
   const outfile = join(folder, 'instance.mjs');
-  buildSync({ entryPoints: [WORKER], outfile, platform: 'node', format: 'esm', target: 'node20', ...resolution });
+  buildSync({ entryPoints: [WORKER], outfile, platform: 'node', format: 'esm', target: 'node26', ...resolution });
   return folder;
 }
 

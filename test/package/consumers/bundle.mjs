@@ -43,7 +43,7 @@ const bundlers = {
       format,
       bundle: true,
       platform: 'node',
-      target: 'node20',
+      target: 'node26',
       external: nestsOwn,
       banner: { js: format === 'esm' ? banner : '' },
     });
@@ -56,7 +56,7 @@ const bundlers = {
     const config = {
       entry,
       mode: 'production',
-      target: 'node20',
+      target: 'node26',
       // Minified, parameters lose their names.
       optimization: { minimize: false },
       // Newer versions know `module-sync`, and would require the ESM build.

@@ -1,11 +1,13 @@
 // Usage: node mikro-orm.mjs <config file> <database URL> [schema]
-// Creates the tables of every feature, and prints what MikroORM would drop with the given configuration.
+// Creates the tables of every feature, locks with them, and prints what MikroORM would drop with the given configuration.
 import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { EntitySchema } from '@mikro-orm/core';
 import { Migrator } from '@mikro-orm/migrations';
-import { mysqlSchema } from 'nestjs-distributed-lock/mysql';
-import { postgresSchema } from 'nestjs-distributed-lock/postgres';
+import { createLockService } from 'nestjs-distributed-lock';
+import { mysqlSchema, mysqlStore } from 'nestjs-distributed-lock/mysql';
+import { postgresSchema, postgresStore } from 'nestjs-distributed-lock/postgres';
+import { lockInTransaction } from 'nestjs-distributed-lock/transaction';
 
 const [file, clientUrl, schema] = process.argv.slice(2);
 const isPostgres = clientUrl.startsWith('postgres');
@@ -27,6 +29,18 @@ for (const feature of ['locks', 'records', 'transaction', 'once']) {
     await connection.execute(statement);
   }
 }
+
+const store = isPostgres ? postgresStore({ pool: orm, schema }) : mysqlStore({ pool: orm });
+const locks = await createLockService({ store });
+assert.equal(await locks.withLock('order', (lock) => lock.held), true);
+await locks.close();
+
+const inTransaction = (work) => orm.em.fork().transactional(work, { isolationLevel: 'read committed' });
+const lockOrder = (em) => lockInTransaction(em, 'order', { wait: 0, ...(schema && { schema }) });
+await inTransaction(async (em) => {
+  await lockOrder(em);
+  await assert.rejects(inTransaction(lockOrder), { code: 'LOCK_CONTENDED' });
+});
 
 const update = await orm.schema.getUpdateSchemaSQL();
 // Version 7 has renamed the method.

@@ -1,9 +1,9 @@
 // Every supported SQL library on every database, set up as its own documentation shows.
-import { MikroORM as MikroOnSqlite } from '@mikro-orm/better-sqlite';
+import { DatabaseSync } from 'node:sqlite';
+import { MikroORM as MikroOnSqlite } from '@mikro-orm/sqlite';
 import { MikroORM as MikroOnMariadb } from '@mikro-orm/mariadb';
 import { MikroORM as MikroOnMysql } from '@mikro-orm/mysql';
 import { MikroORM as MikroOnPostgres } from '@mikro-orm/postgresql';
-import { DatabaseSync } from '@photostructure/sqlite';
 import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3';
 import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
@@ -20,7 +20,6 @@ import postgres from 'postgres';
 import { Sequelize } from 'sequelize';
 import { Sequelize as NestSequelize } from 'sequelize-typescript';
 import { DataSource } from 'typeorm';
-import { driverOptionsOf, IS_MIKRO_ORM_6 } from './mikro-orm-version.mjs';
 import { prismaClient } from './prisma-client.mjs';
 
 const poolSize = ({ connections = 12 }) => connections;
@@ -276,14 +275,13 @@ const onMikroOrm = (MikroORM) => async (address) => {
   const orm = await MikroORM.init({
     dbName,
     ...(!isSqlite && { ...rest, pool: { min: 0, max: poolSize(address) } }),
-    ...(MikroORM === MikroOnMariadb && { driverOptions: driverOptionsOf({ allowPublicKeyRetrieval: true }) }),
+    ...(MikroORM === MikroOnMariadb && { driverOptions: { allowPublicKeyRetrieval: true } }),
     entities: [],
     discovery: { warnWhenNoEntities: false },
   });
-  const sqliteOptions = IS_MIKRO_ORM_6 ? { database: orm } : { filename: dbName };
   return {
     db: orm.em,
-    storeOptions: isSqlite ? sqliteOptions : { pool: orm },
+    storeOptions: isSqlite ? { filename: dbName } : { pool: orm },
     transaction: (body) => orm.em.fork().transactional((em) => body(em, (text) => em.execute(text))),
     notTransactions: [orm, orm.em.fork()],
     close: () => orm.close(true),
@@ -354,7 +352,7 @@ export const LIBRARIES = {
   // Sequelize 6 is missing: it needs the package sqlite3, which would be compiled for these tests alone.
   sqlite: {
     'better-sqlite3': onSqlite(Database),
-    'the API of node:sqlite': onSqlite(DatabaseSync),
+    'node:sqlite': onSqlite(DatabaseSync),
     'an adapter': onSqlite(Database, sqliteAdapter),
     TypeORM: onTypeorm('better-sqlite3'),
     Prisma: onPrisma('sqlite', prismaOnSqlite),

@@ -13,7 +13,6 @@ import mysql from 'mysql2';
 import pg from 'pg';
 import { Sequelize } from 'sequelize';
 import { DataSource } from 'typeorm';
-import { driverOptionsOf, IS_MIKRO_ORM_6 } from './mikro-orm-version.mjs';
 import { prismaClient } from './prisma-client.mjs';
 
 const NOWHERE = { host: '127.0.0.1', port: 1 };
@@ -73,17 +72,14 @@ export const mysqlOwners = {
 /** An EntityManager of MikroORM that has not connected. */
 function unconnected(MikroORM, clientUrl, driverOptions) {
   const options = { clientUrl, driverOptions, entities: [], discovery: { warnWhenNoEntities: false } };
-  const orm = IS_MIKRO_ORM_6 ? MikroORM.initSync({ ...options, connect: false }) : new MikroORM(options);
-  return orm.em.fork();
+  return new MikroORM(options).em.fork();
 }
 
 export const mikroOrmFork = (url, schema) => unconnected(MikroOnPostgres, url, {}).fork({ schema });
 
 export const mikroOrmWithTls = {
-  postgres: (url, ssl) => unconnected(MikroOnPostgres, url, driverOptionsOf({ ssl })),
-  mysql: (url, ssl) => unconnected(MikroOnMysql, url, driverOptionsOf({ ssl })),
-  // Imitates version 7, which has no Knex and passes `driverOptions` directly to the driver.
-  withoutKnex: (url, ssl) => Object.assign(unconnected(MikroOnPostgres, url, { ssl }), { getKnex: undefined }),
+  postgres: (url, ssl) => unconnected(MikroOnPostgres, url, { ssl }),
+  mysql: (url, ssl) => unconnected(MikroOnMysql, url, { ssl }),
 };
 
 /** Libraries that run a statement on each new connection. */
@@ -115,11 +111,10 @@ export const postgresOthers = {
   },
   'a Knex instance whose connection is a function': async (connectionString) =>
     ofKnex(knex({ client: 'pg', connection: async () => ({ connectionString }) })),
-  // Version 7 passes a function as the password on to pg, and so does a store.
   'a MikroORM that computes the settings of each connection': (clientUrl) =>
     ofMikroOrm(MikroOnPostgres, {
       clientUrl,
-      ...(IS_MIKRO_ORM_6 ? { password: () => 'token' } : { onCreateConnection() {} }),
+      onCreateConnection() {},
     }),
   'a Sequelize with a beforeConnect hook': async (url) =>
     ofSequelize(new Sequelize(url, { hooks: { beforeConnect() {} } })),

@@ -1,5 +1,5 @@
 import { beforeEach, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { LockService } from '../../../lib/index.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';
 
@@ -21,7 +21,8 @@ const start = (): LockService => fleet.start(fleet.remoteStore({ acquireDelay: 1
 async function sell(...kinds: readonly (readonly [LockService, ...string[]])[]): Promise<number[]> {
   const served = kinds.map(() => 0);
   const numRuns = Math.ceil((kinds.length * DURATION) / INTERVAL);
-  for (const [id, kind] of fc.sample(fc.nat(kinds.length - 1), { seed: 1, numRuns }).entries()) {
+  const calls = await fc.sample(fc.nat(kinds.length - 1), { seed: 1, numRuns });
+  for (const [id, kind] of calls.entries()) {
     const [locks, ...templates] = kinds[kind]!;
     const keys = templates.map((template) => template.replace('#', String(id)));
     fleet.track(

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { runInNewContext } from 'node:vm';
@@ -91,23 +91,23 @@ const NOT_DATA: readonly unknown[] = [
 ];
 
 describe('a fingerprint', () => {
-  it('is equal for equal data, in any order', () => {
-    fc.assert(
+  it('is equal for equal data, in any order', async () => {
+    await fc.assert(
       fc.property(data, (value) => fingerprint(reversed(value)) === fingerprint(value)),
       { seed: 1, numRuns: 500 },
     );
   });
 
-  it('does not change if objects gain a property that is undefined', () => {
+  it('does not change if objects gain a property that is undefined', async () => {
     const extended = (value: unknown) =>
       reversed(value, { properties: (entries) => [...entries, ['coupon', undefined]] });
-    fc.assert(
+    await fc.assert(
       fc.property(data, (value) => fingerprint(extended(value)) === fingerprint(value)),
       { seed: 1, numRuns: 500 },
     );
   });
 
-  it('is equal only for data that is equal apart from such properties', () => {
+  it('is equal only for data that is equal apart from such properties', async () => {
     const seen = new Map<string, unknown>();
     const isConsistent = (given: unknown): boolean => {
       const digest = fingerprint(given);
@@ -115,11 +115,11 @@ describe('a fingerprint', () => {
       if (!seen.has(digest)) seen.set(digest, value);
       return isDeepStrictEqual(seen.get(digest), value);
     };
-    fc.assert(fc.property(data, isConsistent), { seed: 1, numRuns: 10_000 });
+    await fc.assert(fc.property(data, isConsistent), { seed: 1, numRuns: 10_000 });
   });
 
-  it('is refused for anything else, wherever it occurs', () => {
-    fc.assert(
+  it('is refused for anything else, wherever it occurs', async () => {
+    await fc.assert(
       fc.property(data, fc.nat(NOT_DATA.length - 1), fc.nat(3), (value, kind, position) => {
         let count = 0;
         const planted = reversed(value, { leaf: (leaf) => (count++ === position ? NOT_DATA[kind] : leaf) });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { canonicalKey, checkKey, checkKeys, lockKey, mapIds } from '../../../lib/core/keys/index.js';
 
 const UUID = '9B2F6C1E-7D4A-4E0B-A3C5-5F8E1D2C7B6A';
@@ -52,9 +52,9 @@ describe('the canonical form of a key', () => {
     expect(canonicalKey(key)).toBe(key);
   });
 
-  it('is the key that a template yields for the ID in lower case, whatever surrounds it', () => {
+  it('is the key that a template yields for the ID in lower case, whatever surrounds it', async () => {
     const text = fc.stringMatching(/^[G-Zg-z:%{<É]{0,5}$/);
-    fc.assert(
+    await fc.assert(
       fc.property(text, id, text, (before, value, after) => {
         const [spelled, lower] = [before + value + after, before + value.toLowerCase() + after];
         expect(canonicalKey(lockKey`Order:${spelled}`)).toBe(lockKey`Order:${lower}`);
@@ -64,10 +64,10 @@ describe('the canonical form of a key', () => {
     );
   });
 
-  it('is its own canonical form, and differs from the key only in the case of hexadecimal digits outside escapes', () => {
+  it('is its own canonical form, and differs from the key only in the case of hexadecimal digits outside escapes', async () => {
     const withoutCase = (key: string) =>
       key.replace(/%..|[A-F]/g, (match) => (match.length === 1 ? match.toLowerCase() : match));
-    fc.assert(
+    await fc.assert(
       fc.property(nearMisses, (key) => {
         const canonical = canonicalKey(key);
         expect(canonicalKey(canonical)).toBe(canonical);

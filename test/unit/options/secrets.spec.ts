@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import type { DynamicModule } from '@nestjs/common';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { IdempotencyModule } from '../../../lib/idempotency/index.js';
 import { createLockService, LockModule } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
@@ -106,7 +106,7 @@ it.each(TARGETS)('%s prints no password, wherever an address is passed', async (
   ];
   const leaks: string[] = [];
   for (const [seed, place] of places.entries()) {
-    const [first = '', ...others] = fc.sample(addresses, { seed, numRuns: 3 });
+    const [first = '', ...others] = await fc.sample(addresses, { seed, numRuns: 3 });
     const wrapped = [[first], URL.parse(first), { host: first }, { [first]: true }];
     for (const value of [...others, wrapped[seed % wrapped.length]]) {
       const output = await outputOf(make, place(value));
@@ -116,13 +116,13 @@ it.each(TARGETS)('%s prints no password, wherever an address is passed', async (
   expect(leaks).toEqual([]);
 });
 
-it('show() prints no part of a password', () => {
+it('show() prints no part of a password', async () => {
   const property = fc.property(
     fc.constantFrom(...FORMS),
     passwords,
     (form, text) => !show(form(text)).includes(SECRET),
   );
-  fc.assert(property, { seed: 1, numRuns: 5_000 });
+  await fc.assert(property, { seed: 1, numRuns: 5_000 });
 });
 
 it.each([
@@ -134,7 +134,7 @@ it.each([
   ['order:<id>', "'order:<id>'"],
 ])('show() turns %s into %s', (text, shown) => expect(show(text)).toBe(shown));
 
-it('showKey() hides only the secrets of a URL', () => {
+it('showKey() hides only the secrets of a URL', async () => {
   expect(showKey('user:<name>@<tenant>:day=<day>')).toBe("'user:<name>@<tenant>:day=<day>'");
   expect(showKey('redis://app:secret@cache')).toBe("'redis://…@cache'");
 });

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import pg from 'pg';
 import { detailOf } from '../../../lib/core/errors/index.js';
 import { MysqlClientPool } from '../../../lib/stores/sql/mysql/mysql-pool.js';
@@ -246,7 +246,7 @@ describe.each([
       interval: fc.integer({ min: 40, max: 2_000 }),
       duration: fc.integer({ min: 100, max: 15_000 }),
     });
-    const property = fc.asyncProperty(scenarios, async ({ state, poolSize, warmUp, interval, duration }) => {
+    const property = fc.property(scenarios, async ({ state, poolSize, warmUp, interval, duration }) => {
       const server = new Server(driver, poolSize);
       await server.burst(warmUp);
       await elapse(100);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { blockersOf, holdersIn } from '../../../lib/stores/common/holder-limit.js';
 
 const SHARED = Infinity;
@@ -20,11 +20,11 @@ describe('blockersOf', () => {
     expect(positionsOfBlockers(ahead, limit)).toEqual(expected);
   });
 
-  it('agrees with the admission rule, and returns enough entries to block the request', () => {
+  it('agrees with the admission rule, and returns enough entries to block the request', async () => {
     const limits = fc.constantFrom(1, 2, 3, 5, SHARED);
     const isAdmitted = (ahead: readonly number[], limit: number): boolean =>
       holdersIn([...ahead, limit]) > ahead.length;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(limits, { maxLength: 6 }), limits, (ahead, limit) => {
         const blockers = positionsOfBlockers(ahead, limit).map((position) => ahead[position]!);
         expect(blockers.length === 0).toBe(isAdmitted(ahead, limit));

@@ -1,5 +1,5 @@
+import { DatabaseSync } from 'node:sqlite';
 import { describe, expect, it } from '@jest/globals';
-import { LockOptionsError } from '../../../lib/core/errors/index.js';
 import { loadDriver } from '../../../lib/stores/sql/sqlite/sqlite-driver.js';
 
 describe('the driver', () => {
@@ -14,14 +14,10 @@ describe('the driver', () => {
     expect(await loadDriver(Own as never)).toBe(Own);
   });
 
-  it('node:sqlite is rejected if Node lacks it, with the required version', async () => {
-    const had = process.getBuiltinModule;
-    process.getBuiltinModule = () => undefined;
-    try {
-      await expect(loadDriver('node:sqlite')).rejects.toBeInstanceOf(LockOptionsError);
-      await expect(loadDriver('node:sqlite')).rejects.toThrow(/Node 22\.13/);
-    } finally {
-      process.getBuiltinModule = had;
-    }
+  it('is node:sqlite on request, or if better-sqlite3 is missing', async () => {
+    const cause = Object.assign(new Error("Cannot find package 'better-sqlite3'"), { code: 'ERR_MODULE_NOT_FOUND' });
+    const missing = { name: 'better-sqlite3', exports: 'default', load: async () => ({ failure: cause }) };
+    expect(await loadDriver('node:sqlite')).toBe(DatabaseSync);
+    expect(await loadDriver(undefined, missing)).toBe(DatabaseSync);
   });
 });

@@ -8,7 +8,3 @@ export function redlockUrls({ redlockUrl }) {
 }
 
 export const zookeeperAddress = ({ zookeeperUrl }) => zookeeperUrl.slice('zookeeper://'.length);
-
-/** Prefers `node:sqlite`, because better-sqlite3 loads only in the version of Node that it was compiled for. */
-export const sqliteDriver = () =>
-  process.getBuiltinModule('node:sqlite')?.DatabaseSync ?? createRequire(import.meta.url)('better-sqlite3');

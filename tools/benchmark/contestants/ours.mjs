@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { importLibrary } from '../support/import-library.mjs';
-import { redlockUrls, sqliteDriver, zookeeperAddress } from './connections.mjs';
+import { redlockUrls, zookeeperAddress } from './connections.mjs';
 
 const STORE_OPTIONS = {
   memory: () => ({ singleProcess: true }),
@@ -10,7 +10,7 @@ const STORE_OPTIONS = {
   postgres: ({ postgresUrl }) => ({ connection: postgresUrl }),
   mysql: ({ mysqlUrl }) => ({ connection: mysqlUrl }),
   mongodb: ({ mongodbUrl }) => ({ url: mongodbUrl }),
-  sqlite: ({ sqliteFile }) => ({ filename: sqliteFile, driver: sqliteDriver() }),
+  sqlite: ({ sqliteFile }) => ({ filename: sqliteFile, driver: 'node:sqlite' }),
   // Debian's etcd is a version that can revoke live leases.
   etcd: ({ etcdUrl }) => ({ hosts: etcdUrl, prefix: 'bench', allowDataLoss: true }),
   zookeeper: (context) => ({ connectionString: zookeeperAddress(context), root: '/bench' }),

@@ -1,4 +1,4 @@
-import { DatabaseSync } from '@photostructure/sqlite';
+import { DatabaseSync } from 'node:sqlite';
 import { isLockError } from 'nestjs-distributed-lock';
 import { fencedRow } from 'nestjs-distributed-lock/fencing';
 import { locksOn, sleep, startRedis } from './support.mjs';

@@ -1,6 +1,5 @@
 import { backoff } from '../../../utils/backoff.js';
 import { Fifo, type Queued } from '../../../utils/fifo.js';
-import { groupBy } from '../../../utils/in-chunks.js';
 import type { Clock, LockStore, StoreGuarantees, Timer } from '../../contract/index.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 2_000 };
@@ -68,7 +67,7 @@ export class Cleaner {
     const timeout = new Promise<void>((resolve) => {
       timer = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
     });
-    const backlogs = [...groupBy(tasks, ({ backend }) => backend).values()];
+    const backlogs = [...Map.groupBy(tasks, ({ backend }) => backend).values()];
     const drain = async (backlog: Task[]): Promise<void> => {
       while (backlog.length > 0) {
         const next = backlog.splice(-MAX_IN_FLIGHT);

@@ -1,5 +1,4 @@
 import { DueQueue } from '../../../utils/due-queue.js';
-import { groupBy } from '../../../utils/in-chunks.js';
 import type { Clock } from '../../contract/index.js';
 import { Lease } from './lease.js';
 
@@ -32,10 +31,10 @@ export class Watchdog {
       if (now < lease.renewAt) lease.schedule();
       else due.push(lease);
     }
-    for (const [backend, all] of groupBy(due, ({ backend }) => backend)) {
+    for (const [backend, all] of Map.groupBy(due, ({ backend }) => backend)) {
       // A batch ends with its slowest renewal. A shared or permit key can contend with its other holders, so it gets a
       // batch of its own.
-      const batches = groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
+      const batches = Map.groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
       for (const batch of batches.values()) Lease.renewAll(backend, batch);
     }
   }

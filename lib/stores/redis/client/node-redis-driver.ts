@@ -1,9 +1,7 @@
-import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { appliedKeyPrefix } from './node-redis-internals.js';
 import type { NodeRedisClient, NodeRedisGroup, Subscribable } from './redis-client.js';
 import {
   listenTo,
-  pingMasters,
   reconnectDelay,
   type ConnectionListener,
   type Receive,
@@ -15,7 +13,7 @@ import {
 const NO_MAPPING = {};
 
 /** Well below the few minutes after which a NAT gateway forgets a silent connection. */
-const KEEP_ALIVE_MS = 10_000;
+export const KEEP_ALIVE_MS = 10_000;
 
 interface NodeRedisOptions {
   /** It exists from node-redis 6.1 on. */
@@ -62,7 +60,6 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
 
   #isOpeningSocket = false;
   #isDestroyed = false;
-  #pings: Timer | undefined;
 
   constructor(template: NodeRedisClient) {
     super(duplicate(template));
@@ -107,7 +104,6 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   start(): void {
     if (this.client.isOpen) return;
     this.#isOpeningSocket = true;
-    if (this.#options.socket?.tls) this.#pings ??= keepPinging(this);
     this.client.connect().catch(() => undefined);
   }
 
@@ -135,7 +131,6 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
 
   destroy(): void {
     this.#isDestroyed = true;
-    this.#pings?.cancel();
     // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout bounds
     // the wait.
     if (this.#isOpeningSocket) return;
@@ -166,28 +161,6 @@ class NodeRedisSubscriber extends NodeRedisDriver implements Subscriber {
   unsubscribe(channel: string): Promise<unknown> {
     return (this.client as NodeRedisSubscribable).unsubscribe(channel);
   }
-}
-
-/**
- * Keeps connections from being idle, until it is cancelled. node-redis leaves TCP keep-alive to `tls.connect()`, which
- * ignores it on Node 20 and 22. Its own `pingInterval` cannot be set for the nodes of a cluster, and reports a failed
- * PING as an error of the connection.
- */
-export function keepPinging(driver: RedisDriver): Timer {
-  let timer: Timer | undefined;
-  const ping = async (): Promise<void> => {
-    // Requests report an outage.
-    if (driver.ready) await pingMasters(driver).catch(() => undefined);
-    timer &&= schedule();
-  };
-  const schedule = (): Timer => systemClock.after(KEEP_ALIVE_MS, () => void ping());
-  timer = schedule();
-  return {
-    cancel() {
-      timer?.cancel();
-      timer = undefined;
-    },
-  };
 }
 
 /** Returns a view of the client that ignores the user's type mapping. */

@@ -1,11 +1,12 @@
 import { EventEmitter } from 'node:events';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { bounded } from '../../../core/deadline.js';
-import { keepPinging, NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
+import { KEEP_ALIVE_MS, NodeRedisCommands, withDefaultTypes, type NodeRedisSubscribable } from './node-redis-driver.js';
 import { appliedKeyPrefix, rootNodesOf } from './node-redis-internals.js';
 import { isNodeRedisCluster, slotOf, type NodeRedisGroup } from './redis-client.js';
 import {
   listenTo,
+  pingMasters,
   reconnectDelay,
   type ConnectionListener,
   type Receive,
@@ -230,4 +231,25 @@ function discard(client: NodeRedisSubscribable<NodeRedisGroup>): void {
   } catch {
     // The client is already closed.
   }
+}
+
+/**
+ * Keeps connections from being idle, until it is cancelled. The `pingInterval` of node-redis cannot be set for the
+ * nodes of a cluster, and reports a failed PING as an error of the connection.
+ */
+function keepPinging(driver: RedisDriver): Timer {
+  let timer: Timer | undefined;
+  const ping = async (): Promise<void> => {
+    // Requests report an outage.
+    if (driver.ready) await pingMasters(driver).catch(() => undefined);
+    timer &&= schedule();
+  };
+  const schedule = (): Timer => systemClock.after(KEEP_ALIVE_MS, () => void ping());
+  timer = schedule();
+  return {
+    cancel() {
+      timer?.cancel();
+      timer = undefined;
+    },
+  };
 }

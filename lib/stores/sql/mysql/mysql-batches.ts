@@ -1,7 +1,6 @@
 import { NOW, ON_PRIMARY, placeholders, WITHOUT_SAFE_UPDATES } from '../../../sql/mysql-fragments.js';
 import { readBigint, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import { groupBy } from '../../../utils/in-chunks.js';
 import { BatchDeclined } from '../../common/batcher.js';
 import type { HashedAcquisition, HashedOwner, LockBatches } from '../locks/lock-dialect.js';
 import { parameters, statement, type RunSql } from '../statement.js';
@@ -66,7 +65,7 @@ export class MysqlBatches implements LockBatches {
     ).catch((error: unknown) => {
       throw isLockedRow(error) ? new BatchDeclined() : error;
     });
-    const claims = groupBy(rows, (row) => readText(row['id'], 'id'));
+    const claims = Map.groupBy(rows, (row) => readText(row['id'], 'id'));
     return acquisitions.filter((acquisition) => {
       const found = claims.get(hexOf(acquisition)) ?? [];
       const lease = found.find((row) => readText(row['kind'], 'kind') === 'lease');

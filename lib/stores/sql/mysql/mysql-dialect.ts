@@ -13,7 +13,6 @@ import {
 } from '../../../sql/mysql-fragments.js';
 import { readBoolean, readText } from '../../../sql/results.js';
 import type { LockTables } from '../../../sql/table-names.js';
-import { groupBy } from '../../../utils/in-chunks.js';
 import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
@@ -69,7 +68,7 @@ export class MysqlDialect implements LockDialect {
   /** Renews in one batch per ttl. */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
-    for (const [ttl, group] of groupBy(leases, ({ ttl }) => ttl)) {
+    for (const [ttl, group] of Map.groupBy(leases, ({ ttl }) => ttl)) {
       const { renewed, skipped } = await this.#renewUnlocked(run, group, ttl);
       for (const { owner } of renewed) renewals.set(owner, 'renewed');
       for (const { owner } of skipped) renewals.set(owner, 'unknown');

@@ -48,18 +48,11 @@ export async function loadDriver(
   library: OptionalPackage = betterSqlite3,
 ): Promise<SqliteDriver> {
   if (typeof wanted === 'function') return wanted;
-  if (wanted === 'node:sqlite') {
-    const driver = builtIn();
-    if (driver) return driver;
-    throw new LockOptionsError(
-      `${CALL_SITE}: driver is 'node:sqlite', which needs Node 22.13 or later; this is ${process.version}.`,
-    );
-  }
-  const advice = 'no SQLite driver found: install better-sqlite3, or run Node 22.13 or later.';
+  if (wanted === 'node:sqlite') return builtIn();
+  const advice = "driver is 'better-sqlite3', so install better-sqlite3, or leave out driver to use node:sqlite.";
   const found = await findPackage(CALL_SITE, [library], advice);
   if (!(found instanceof LockOptionsError)) return (found.names as { default: SqliteDriver }).default;
-  const driver = wanted === undefined ? builtIn() : undefined;
-  if (driver) return driver;
+  if (wanted === undefined) return builtIn();
   throw found;
 }
 
@@ -71,8 +64,7 @@ export function closeQuietly(database: SqliteDatabase | undefined): void {
   }
 }
 
-// Unlike import(), getBuiltinModule() does not throw for a missing module, and bundlers ignore it.
-function builtIn(): SqliteDriver | undefined {
-  const { getBuiltinModule } = process as { getBuiltinModule?: (name: string) => unknown };
-  return (getBuiltinModule?.('node:sqlite') as { DatabaseSync: SqliteDriver } | undefined)?.DatabaseSync;
+// Loaded on demand, because Bun has no such module. Unlike import(), bundlers ignore getBuiltinModule().
+function builtIn(): SqliteDriver {
+  return process.getBuiltinModule('node:sqlite').DatabaseSync;
 }

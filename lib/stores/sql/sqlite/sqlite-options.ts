@@ -36,7 +36,7 @@ export interface SqliteStoreOptions extends DataLossOptions {
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
-   * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'` (Node 22.13 or later), or the database class of
+   * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'`, or the database class of
    * either. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
    */
   readonly driver?: SqliteDriverName | SqliteDriver | undefined;

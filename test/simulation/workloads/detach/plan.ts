@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { processIndexes } from '../../environment.js';
 
 /** One holder. All times are in milliseconds. */

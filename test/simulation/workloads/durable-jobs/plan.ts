@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 export const PROCESSES = 4;
 export const MAX_CLOCK_SKEW_MS = 2_000;

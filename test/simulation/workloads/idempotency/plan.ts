@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { processIndexes } from '../../environment.js';
 
 export const KEYS = ['a', 'b', 'c'] as const;

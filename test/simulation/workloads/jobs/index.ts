@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isLockError, type Lock } from '../../../../lib/index.js';
 import type { Environment } from '../../environment.js';
 import type { Process } from '../../model/process.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 export interface PlannedTerm {
   /** What the leader does after `duration`. With `return` and `work`, it leads until it is deposed. */

@@ -1,10 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { sqliteDriver } from '../connections.mjs';
+import { DatabaseSync } from 'node:sqlite';
 
 /** The least that a lock in SQLite can do: one row in, one row out. It cannot wait, nor does it expire. */
 export default async function ({ sqliteFile }) {
-  const Database = sqliteDriver();
-  const database = new Database(`${sqliteFile}-bare`);
+  const database = new DatabaseSync(`${sqliteFile}-bare`);
   database.exec('PRAGMA journal_mode = WAL');
   database.exec('PRAGMA synchronous = NORMAL');
   database.exec('CREATE TABLE IF NOT EXISTS lock (key TEXT PRIMARY KEY, owner TEXT NOT NULL) WITHOUT ROWID');

@@ -1,7 +1,6 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import type { PartnerCall } from '../harness/partner.js';
-import { within } from '../harness/time-limit.js';
 import { LOCK_TTL_MS, settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
@@ -103,7 +102,7 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
 
 async function secondCall({ partner, signal }: Run, limit: number): Promise<PartnerCall | undefined> {
   try {
-    return await within(limit, signal, (either) => partner.nextCall(either));
+    return await partner.nextCall(AbortSignal.any([signal, AbortSignal.timeout(limit)]));
   } catch (error) {
     signal.throwIfAborted();
     if ((error as Error).name === 'AbortError') return undefined;
