@@ -158,3 +158,24 @@ it.each(['sql_safe_updates = 1', "sql_mode = 'ANSI'", 'auto_increment_increment 
     expect(await releaseAll(holds)).not.toContain(false);
   },
 );
+
+it('reads the list of holders only for a key that has several, and tries a plain statement once', async () => {
+  const [store, [alone, crowded]] = [await open(), newKeys(2)];
+  const mode = { kind: 'permits', limit: 3 } as const;
+  await (await take(store, crowded!, { mode })).release();
+  const query = jest.spyOn(MysqlConnection.prototype, 'query');
+  const writes = () =>
+    query.mock.calls
+      .splice(0)
+      .filter(([text]) => /\b(INSERT|UPDATE|DELETE)\b/.test(text))
+      .map(([text]) => (text.includes('JSON_TABLE') ? 'list' : 'plain'));
+
+  expect(await (await take(store, alone!, { mode })).release()).toBe(true);
+  expect(writes()).toEqual(['plain', 'plain']);
+
+  const holds = [];
+  for (let count = 0; count < 3; count += 1) holds.push(await take(store, crowded!, { mode }));
+  expect(await holds[0]!.release()).toBe(true);
+  expect(writes()).toEqual(['plain', 'plain', 'list', 'list', 'list']);
+  expect((await store.inspect(crowded!))?.holders).toHaveLength(2);
+});

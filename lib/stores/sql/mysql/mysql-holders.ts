@@ -11,16 +11,20 @@ import {
   TOKEN_ROWS,
 } from '../../../sql/mysql-fragments.js';
 import type { LockTables } from '../../../sql/table-names.js';
+import { ForgetfulMap } from '../../../utils/forgetful-map.js';
 import { ENTRY_START, newVersion } from '../locks/holder-list.js';
 import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
-import type { HolderUpdate } from '../locks/lock-table.js';
+import type { HolderUpdate, Joiner } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type SqlResult } from '../statement.js';
-import { LABEL } from './mysql-upsert.js';
+import { LABEL, placeholderRow, upsert } from './mysql-upsert.js';
 
 /** How many owners an update can report on one by one, each in a bit of an insert id that mysql2 reads as a number. */
 const MAX_REPORTED = 50;
 /** The server searches the owners of an update for each holder. */
 const MAX_UPDATES = 500;
+/** How long a key is expected to have other holders, after a statement for a sole holder has failed. */
+const CROWDED_FOR_MS = 5_000;
+const MAX_CROWDED_KEYS = 10_000;
 /** The insert id of a join whose list would be too long. No token is that small. */
 const TOO_LONG = 1n;
 /** The margin is for the spaces that MySQL adds to an entry when it rewrites the list. */
@@ -50,21 +54,80 @@ const UNEXPIRED_ENTRIES = `
 const LIVE_ENTRIES = `${UNEXPIRED_ENTRIES} AND expires_at > ${NOW}`;
 /** Returns the value of `@owners`. An owner token has 32 characters. */
 const ownersOf = (owners: readonly HolderUpdate[]): string => owners.map(({ owner }) => `["${owner}"`).join('');
+/** Returns the start of an entry, up to the times that the server adds. */
+const headOf = ({ owner, limit }: Joiner): string => `["${owner}",${limit},`;
 const listOf = (entry: string): string => `GROUP_CONCAT(${entry} ORDER BY listed.place SEPARATOR ',')`;
 
 /**
  * Edits the holders of a key on MySQL and MariaDB. No assignment depends on an earlier one of its row, so the
  * statements mean the same in MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
+ *
+ * A statement that reads the list costs the server several times as much as one that does not. Most keys have one
+ * holder at a time, so a plain insert or delete is tried first, unless one has recently failed for the key.
  */
 export class MysqlHolders implements HolderDialect {
+  /** The time until which the plain statements are skipped, by the id of a key. */
+  readonly #crowdedUntil = new ForgetfulMap<string, number>(MAX_CROWDED_KEYS);
+
   constructor(private readonly names: LockTables) {}
+
+  async join(run: RunSql, join: HashedJoin): Promise<bigint | undefined> {
+    const fence = await this.#asSoleHolder(join.id, join.joiners, (joiner) => this.#insertRow(run, join, joiner));
+    return fence ?? this.#addToList(run, join);
+  }
+
+  async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[]): Promise<string[]> {
+    const isRelease = updates[0]?.ttl === undefined;
+    const released =
+      isRelease && (await this.#asSoleHolder(id, updates, ({ owner }) => this.#deleteRow(run, id, owner)));
+    return released ? [released] : this.#updateInChunks(run, id, updates, MAX_UPDATES);
+  }
+
+  /** Returns `undefined` if the attempt has failed, or is not worth its round trip. */
+  async #asSoleHolder<H, R>(
+    id: Buffer,
+    holders: readonly H[],
+    attempt: (holder: H) => Promise<R | undefined>,
+  ): Promise<R | undefined> {
+    const name = id.toString('latin1');
+    if (holders.length !== 1 || performance.now() < (this.#crowdedUntil.get(name) ?? 0)) return undefined;
+    const result = await attempt(holders[0] as H);
+    if (result === undefined) this.#crowdedUntil.set(name, performance.now() + CROWDED_FOR_MS);
+    return result;
+  }
+
+  /** Takes a key that has no holder, as an exclusive acquisition does. */
+  async #insertRow(run: RunSql, row: HashedJoin, joiner: Joiner): Promise<bigint | undefined> {
+    const until = `(${NOW_MS} + @ttl)`;
+    const list = `CONCAT('[', ${text('@head')}, ${NOW_MS}, ',', ${until}, ',', ${text('@labelJson')}, ']]')`;
+    const rows = [
+      placeholderRow(`IF(${ON_PRIMARY}, @id, NULL)`),
+      `(@id, ${TOKEN_ROWS.next}, '', ${LABEL}, ${list}, @version, ${NOW}, ${timeOf(until)})`,
+    ];
+    const entry = { head: headOf(joiner), ttl: Math.ceil(joiner.ttl), labelJson: joiner.label };
+    const values = { ...row, ...entry, version: newVersion() };
+    const { insertId } = await send(run, upsert(this.names.lock, rows, '@version'), values);
+    return insertId === 0n ? undefined : insertId;
+  }
+
+  /** Frees a key whose only entry is that of `owner`, and returns the owner if it was. */
+  async #deleteRow(run: RunSql, id: Buffer, owner: string): Promise<string | undefined> {
+    const { changes } = await send(
+      run,
+      `DELETE FROM ${this.names.lock} WHERE ${ON_PRIMARY} AND id = @id AND expires_at > ${NOW}
+        AND LOCATE(@start, ${bytes('holders')}) = 1 AND JSON_LENGTH(${LIST}) = 1
+        AND CAST(JSON_EXTRACT(${LIST}, '$[0][3]') AS DECIMAL(30)) > ${NOW_MS}`,
+      { id, start: `[["${owner}",` },
+    );
+    return changes > 0 ? owner : undefined;
+  }
 
   /**
    * Writes three rows for the same key, in the manner of an exclusive acquisition. The first locks the row, raises the
    * counter to the clock, and assigns the new version if the joiners fit. The second then adds them, and takes the
    * first token. The third raises the counter past the other tokens, which MySQL forbids in the row that generates one.
    */
-  async join(run: RunSql, { joiners, ...row }: HashedJoin): Promise<bigint | undefined> {
+  async #addToList(run: RunSql, { joiners, ...row }: HashedJoin): Promise<bigint | undefined> {
     const limits = joiners.map(({ limit }) => limit);
     const values = {
       ...row,
@@ -73,9 +136,7 @@ export class MysqlHolders implements HolderDialect {
       smallest: limits.reduce((one, other) => Math.min(one, other)),
       ttl: joiners.reduce((longest, { ttl }) => Math.max(longest, Math.ceil(ttl)), 0),
       owners: ownersOf(joiners),
-      entries: JSON.stringify(
-        joiners.map(({ owner, limit, ttl, label }) => [`["${owner}",${limit},`, Math.ceil(ttl), label]),
-      ),
+      entries: JSON.stringify(joiners.map((joiner) => [headOf(joiner), Math.ceil(joiner.ttl), joiner.label])),
     };
     const others = `${LIVE_ENTRIES} AND ${PLACE} = 0`;
     // A limit of 0 is unlimited, and as a minimum it keeps readers and permits apart.
@@ -117,13 +178,13 @@ export class MysqlHolders implements HolderDialect {
   }
 
   /** A large batch is tried as a whole, which succeeds only if all its owners are holders, and otherwise in parts. */
-  async update(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size = MAX_UPDATES): Promise<string[]> {
+  async #updateInChunks(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size: number): Promise<string[]> {
     const holders: string[] = [];
     for (let from = 0; from < updates.length; from += size) {
       const chunk = updates.slice(from, from + size);
       const found = await this.#update(run, id, chunk);
       const isRefused = found.length === 0 && chunk.length > MAX_REPORTED;
-      holders.push(...(isRefused ? await this.update(run, id, chunk, MAX_REPORTED) : found));
+      holders.push(...(isRefused ? await this.#updateInChunks(run, id, chunk, MAX_REPORTED) : found));
     }
     return holders;
   }
