@@ -66,6 +66,12 @@ export class StoreRequests {
     return this.#barrier;
   }
 
+  /** Whether the latest arrival can lead to a request. One behind the barrier can only raise the share that queues. */
+  get isAffectedByArrival(): boolean {
+    if (this.#barrier === undefined) return true;
+    return !this.#barrier.isExclusive && this.waiters.length < 2 * MAX_QUEUED_REQUESTS;
+  }
+
   /** The time at which the oldest request without a reply was sent; `Infinity` if all have had one. */
   get awaitingReplySince(): number {
     let since = Infinity;
