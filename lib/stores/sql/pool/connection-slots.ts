@@ -20,7 +20,7 @@ export interface Turn {
 
 /** Creates the error of a request that is not sent, because its caller has gone. */
 export function droppedError(): LockStoreError {
-  return new LockStoreError('the request was dropped, because its caller has gone');
+  return new LockStoreError('the request was still waiting behind earlier ones');
 }
 
 /** Calls are served in the order of arrival until one has waited this long. */
