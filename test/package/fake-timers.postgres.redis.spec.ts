@@ -12,7 +12,7 @@ const [postgres, redis] = await Promise.all([PostgresServer.start(), RedisServer
 afterAll(() => Promise.all([postgres.stop(), redis.stop()]));
 
 beforeAll(async () => {
-  await sandbox.createProject(11, [...['jest', 'ioredis', 'pg'].map(pinned), VITEST]);
+  await sandbox.createProject(11, [...['jest', 'ioredis', 'pg'].map(pinned), ...VITEST]);
   writeFileSync(sandbox.path('nest-11/urls.json'), JSON.stringify({ postgres: postgres.url, redis: redis.url }));
 });
 

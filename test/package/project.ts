@@ -26,7 +26,7 @@ export type NestMajor = (typeof NEST_MAJORS)[number];
 /** Versions that no workspace installs, each under the range or tag to which `npm run test:latest` raises it. */
 const VERSIONS = JSON.parse(readFileSync('test/package/versions.json', 'utf8')) as Record<string, string>;
 
-export const VITEST = 'vitest@5.1.2';
+export const VITEST = ['vitest@5.1.2', 'vite@8.4.6'];
 
 /** The major version of `@nestjs/schedule` for each older version of Nest. */
 const SCHEDULE_MAJORS = { 10: 4, 11: 6 };

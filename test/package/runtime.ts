@@ -27,7 +27,7 @@ export function useProjects(majors: readonly NestMajor[]): Sandbox {
   const sandbox = useSandbox();
   beforeAll(async () => {
     // Installed above the projects, so that all of them find the runners.
-    const runners = [pinned('jest'), pinned('@golevelup/ts-jest'), VITEST, '@golevelup/ts-vitest@4.0.2'];
+    const runners = [pinned('jest'), pinned('@golevelup/ts-jest'), ...VITEST, '@golevelup/ts-vitest@4.0.2'];
     await sandbox.install('.', runners);
     for (const nest of majors) {
       const packages = nestPackages(nest, 'platform-express', 'testing', 'schedule');

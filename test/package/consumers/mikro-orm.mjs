@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { EntitySchema } from '@mikro-orm/core';
 import { Migrator } from '@mikro-orm/migrations';
+import { Logger } from '@nestjs/common';
 import { createLockService } from 'nestjs-distributed-lock';
 import { mysqlSchema, mysqlStore } from 'nestjs-distributed-lock/mysql';
 import { postgresSchema, postgresStore } from 'nestjs-distributed-lock/postgres';
@@ -30,6 +31,7 @@ for (const feature of ['locks', 'records', 'transaction', 'once']) {
   }
 }
 
+Logger.overrideLogger(false);
 const store = isPostgres ? postgresStore({ pool: orm, schema }) : mysqlStore({ pool: orm });
 const locks = await createLockService({ store });
 assert.equal(await locks.withLock('order', (lock) => lock.held), true);
