@@ -12,17 +12,22 @@ export async function showPitfalls() {
 }
 
 function card({ name, title, damage, cure, code }) {
-  const button = make('button', { type: 'button', 'aria-label': `Try it: ${title}` }, 'Try it');
+  const button = make('button', { type: 'button' });
+  const label = (text) => {
+    button.textContent = text;
+    button.ariaLabel = `${text}: ${title}`;
+  };
+  label('Try it');
   const sides = [make('dl'), make('dl')];
   const source = make('pre', { tabindex: '0', 'aria-label': `Code: ${title}` });
   showCode(source, code);
   button.addEventListener('click', async () => {
     button.disabled = true;
-    button.textContent = 'Running …';
+    label('Running …');
     const response = await send(`pitfalls/${name}`);
     if (response !== undefined) showSides(sides, JSON.parse(response));
     button.disabled = false;
-    button.textContent = 'Try it again';
+    label('Try it again');
   });
   const side = (heading, text, figures) => make('div', {}, make('h4', {}, heading), make('p', {}, text), figures);
   return make(
