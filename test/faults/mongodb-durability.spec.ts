@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { dirname, join } from 'node:path';
 import { expect, jest, test } from '@jest/globals';
+import * as mongo from 'mongodb';
 import { MongoClient, type CommandStartedEvent } from 'mongodb';
 import { mongodbRecords, mongodbStore, type MongodbOptions } from '../../lib/stores/mongodb/index.js';
 import { succeeds } from '../../lib/testing/conformance/assertions.js';
@@ -16,6 +17,9 @@ import { serverStarter, storeOpener, useCleanUps } from '../support/clean-ups.js
 import { reportWireVersion } from '../support/stores/mongodb-backend.js';
 import { NEVER, request, take } from '../support/stores/requests.js';
 import { until } from '../support/time.js';
+
+// The store prefers the driver of Mongoose, but the spies are on the installed one.
+jest.unstable_mockModule('mongoose', () => ({ mongo }));
 
 jest.setTimeout(120_000);
 const cleanUps = useCleanUps();

@@ -1,4 +1,5 @@
 import { afterAll, afterEach, expect, it, jest } from '@jest/globals';
+import * as mongo from 'mongodb';
 import { Collection, MongoClient, MongoServerSelectionError } from 'mongodb';
 import { mongodbStore, type MongodbOptions } from '../../../lib/stores/mongodb/index.js';
 import { storeOpener, useCleanUps } from '../../support/clean-ups.js';
@@ -6,6 +7,9 @@ import { MongodbBackend } from '../../support/stores/mongodb-backend.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';
 import { batchCases, newKeys, releaseAll, takeAll } from './batch-cases.js';
 import { HOUR } from './sql-fixture.js';
+
+// The store prefers the driver of Mongoose, but the spies are on the installed one.
+jest.unstable_mockModule('mongoose', () => ({ mongo }));
 
 const backend = await MongodbBackend.start();
 const client = new MongoClient(backend.directUrl);
