@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { DEFAULT_STARTUP_TIMEOUT } from '../../../../lib/core/engine/backend/open-stores.js';
 import { redisStore, type RedisStoreOptions } from '../../../../lib/stores/redis/store/index.js';
 import { TestEngine } from '../../test-engine.js';
 import type { TestClient } from './redis-clients.js';
@@ -36,7 +37,8 @@ export class SentinelFixture {
     const store = redisStore({ client: user.client, commandTimeout: COMMAND_TIMEOUT, ...options });
     const process = Object.assign(new TestEngine(store), { user });
     this.#cleanUps.push(() => process.close());
-    await process.engine.open();
+    // As an application does: the sentinels can still be failing over a second time after the previous test.
+    await process.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT });
     return process;
   }
 
