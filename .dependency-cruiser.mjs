@@ -59,7 +59,7 @@ export default {
     ]),
     // The nightly specs repeat those of the other folders.
     folder('tests-share-only-support', '^test/(?!nightly/)([^/]+)/', [
-      'test/($1|support)',
+      'test/($1|support|node_modules)',
       'tools',
       'scripts',
       'sample-app',
