@@ -293,7 +293,7 @@ interface MeetableRival extends Rival {
 /** @param onReleased called once, before the key is free */
 function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
   const owner = ownerToken();
-  const { promise: met, resolve: meet } = Promise.withResolvers<void>();
+  const { promise: met, resolve: meet }: PromiseWithResolvers<void> = Promise.withResolvers();
   let released = false;
   const release = (): void => {
     if (released) return;

@@ -2,7 +2,7 @@ import type { AsyncResource } from 'node:async_hooks';
 import { unlessAborted } from './cancellation.js';
 
 export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
-  return Symbol.asyncIterator in Object(value);
+  return Symbol.asyncIterator in (Object(value) as object);
 }
 
 /** Returns an iterable whose source is created, and runs every step, in the async context of `resource`. */

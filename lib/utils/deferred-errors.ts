@@ -21,8 +21,7 @@ const ignore = (): void => undefined;
 export function deferErrors<Wait extends Promise<unknown> | undefined>(result: unknown, wait: Wait): Wait {
   if (wait === undefined) return wait;
   for (const object of objectsIn(result)) {
-    if (object instanceof EventEmitter && !Object.isFrozen(object))
-      DeferredErrors.of(object as EventEmitter).deferUntil(wait);
+    if (object instanceof EventEmitter && !Object.isFrozen(object)) DeferredErrors.of(object).deferUntil(wait);
     // A subclass of Promise can be a lazy query, which catch() would start.
     else if (types.isPromise(object) && object.constructor.name === 'Promise') object.catch(ignore);
   }

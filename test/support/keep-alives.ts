@@ -14,4 +14,3 @@ export function keepAlivesTo(port: number): number[] {
     return kind === KEEP_ALIVE_TIMER ? Number.parseInt(ticks, 16) / TICKS_PER_SECOND : Infinity;
   });
 }
-

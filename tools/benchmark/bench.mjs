@@ -39,7 +39,7 @@ const definitions = {
 };
 const options = readOptions(usage, definitions, check);
 
-function check({ against, only, from, quick, page, 'round-trip': roundTrips }) {
+function check({ against, only, quick, page, 'round-trip': roundTrips }) {
   const unknown = only?.split(',').find((name) => !names.includes(name));
   if (unknown !== undefined) return `There is no benchmark "${unknown}". There are: ${names.join(', ')}.`;
   if (roundTrips !== undefined && !/^\d+(,\d+)*$/.test(roundTrips))

@@ -1,6 +1,6 @@
 // Locates the servers that tests start. Plain JavaScript, because the Jest configuration and the set-up scripts load
 // it.
-import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs';
+import { accessSync, constants, readdirSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { delimiter, join } from 'node:path';
 

@@ -1,4 +1,3 @@
-import { isNativeError } from 'node:util/types';
 import { HttpException } from '@nestjs/common';
 import { printable } from '../../utils/printable.js';
 
@@ -133,7 +132,7 @@ export function detailOf(error: unknown, depth = 0): string {
 
 /** Under Jest, the errors of Node's own modules come from another realm. */
 function isError(value: unknown): value is Error {
-  return value instanceof Error || isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 /** Whether a retry can succeed after a store has thrown `error`. A store denies that with `retryable: false`. */

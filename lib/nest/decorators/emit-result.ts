@@ -21,10 +21,8 @@ export function keepEmitted<T>(result: T): T {
   if (origin === undefined || !isConnectable(origin) || watched.has(origin)) return result;
   watched.add(origin);
   const repeat = (value: unknown): void => {
-    /* eslint-disable @typescript-eslint/no-deprecated -- only one overload is deprecated, and callers may use it */
     const repeating = new Observable(origin.subscribe.bind(origin)).pipe(defaultIfEmpty(value));
     origin.subscribe = repeating.subscribe.bind(repeating);
-    /* eslint-enable @typescript-eslint/no-deprecated */
   };
   // A late subscriber receives an error anyway.
   origin.pipe(single()).subscribe({ next: repeat, error: noop });

@@ -161,7 +161,7 @@ export class ConformanceContext {
 
   /** Starts a waiting acquisition, and resolves when the store reports that it is queued. */
   async queue(store: LockStore, key: string, options?: RequestOptions): Promise<Queued> {
-    const { promise: contended, resolve: onContended } = Promise.withResolvers<void>();
+    const { promise: contended, resolve: onContended }: PromiseWithResolvers<void> = Promise.withResolvers();
     const onStatus: AcquireRequest['onStatus'] = (status) => {
       if (status.kind === 'contended' && status.queued !== false) onContended();
     };

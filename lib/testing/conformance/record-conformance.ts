@@ -182,7 +182,7 @@ export function recordConformance(
         for (const end of ['complete', 'release'] as const) {
           const name = `${key} ${end}`;
           await a.acquire(name, 'one', 'f', HOUR);
-          const { promise: notified, resolve: notify } = Promise.withResolvers<void>();
+          const { promise: notified, resolve: notify }: PromiseWithResolvers<void> = Promise.withResolvers();
           const watch = await settledWatch(b, name, notify);
           assert.ok(watch?.live, 'the store has no watch(), or its server refuses notifications: set `watches: false`');
           assert.equal((await b.acquire(name, 'two', 'f', HOUR)).state, 'in-flight');

@@ -212,7 +212,6 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
 
   describe('a lock', () => {
     const cleanUps = useCleanUps();
-    // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- the caller knows the library
     async function opened<Db>(name: string): Promise<Opened & { db: Db }> {
       const library = await open(name);
       cleanUps.push(() => library.close());

@@ -1,5 +1,5 @@
 // Usage: node mikro-orm.mjs <config file> <database URL> [schema]
-// Creates the tables of every feature, locks with them, and prints what MikroORM would drop with the given configuration.
+// Creates the tables of every feature, locks with them, and prints what MikroORM would drop with that configuration.
 import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { EntitySchema } from '@mikro-orm/core';

@@ -6,9 +6,7 @@ type Owners = Readonly<Record<string, OpenOwner>>;
 
 export const postgresOwners: Owners;
 export const mysqlOwners: Owners;
-export const mikroOrmWithTls: Readonly<
-  Record<'postgres' | 'mysql', (url: string, ssl: object) => PoolOwner>
->;
+export const mikroOrmWithTls: Readonly<Record<'postgres' | 'mysql', (url: string, ssl: object) => PoolOwner>>;
 export function mikroOrmFork(url: string, schema: string): PoolOwner;
 export const postgresHooks: Owners;
 export const mysqlHooks: Owners;

@@ -13,7 +13,7 @@ describe('names', () => {
     for (const name of made) expect(name).toMatch(/^lock\/[0-9a-f]{64}\/77\.0\.1$/);
     for (const [index, key] of keys.entries()) {
       const { start, end } = names.queue(key);
-      const inside = made.filter((name) => Buffer.from(name) >= start && Buffer.from(name).compare(end) < 0);
+      const inside = made.filter((name) => Buffer.from(name).compare(start) >= 0 && Buffer.from(name).compare(end) < 0);
       expect(inside.filter((name) => name.startsWith(String(start)))).toEqual([made[index]]);
     }
   });

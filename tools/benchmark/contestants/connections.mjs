@@ -1,5 +1,4 @@
 // Connection settings that a store shares with its bare commands.
-import { createRequire } from 'node:module';
 
 /** Splits `redlock:host:port,host:port` into the URLs of the nodes. */
 export function redlockUrls({ redlockUrl }) {

@@ -119,7 +119,7 @@ export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'ur
 /** @throws LockOptionsError */
 export function readRedisOptions(given: RedisStoreOptions, callSite: string = SHAPE.callSite): RedisSettings {
   const isAddressInOptions =
-    isObject(given) && (given.client ?? given.url) === undefined && 'host' in Object(given.options);
+    isObject(given) && (given.client ?? given.url) === undefined && 'host' in (Object(given.options) as object);
   const shape = isAddressInOptions ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
   const { client, url, options, ...settings } = readOptions(shape, RULES, given);
   if (settings.waitReplicas) refuseKeyPrefix(client, callSite);
