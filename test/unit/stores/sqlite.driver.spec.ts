@@ -1,5 +1,5 @@
 import { DatabaseSync } from 'node:sqlite';
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { loadDriver } from '../../../lib/stores/sql/sqlite/sqlite-driver.js';
 
 describe('the driver', () => {
@@ -19,5 +19,13 @@ describe('the driver', () => {
     const missing = { name: 'better-sqlite3', exports: 'default', load: async () => ({ failure: cause }) };
     expect(await loadDriver('node:sqlite')).toBe(DatabaseSync);
     expect(await loadDriver(undefined, missing)).toBe(DatabaseSync);
+  });
+
+  it('names the fix in a runtime without node:sqlite', async () => {
+    jest.spyOn(process, 'getBuiltinModule').mockReturnValueOnce(undefined);
+    await expect(loadDriver('node:sqlite')).rejects.toMatchObject({
+      code: 'LOCK_OPTIONS',
+      message: expect.stringContaining('Install better-sqlite3'),
+    });
   });
 });

@@ -64,7 +64,11 @@ export function closeQuietly(database: SqliteDatabase | undefined): void {
   }
 }
 
-// Loaded on demand, because Bun has no such module. Unlike import(), bundlers ignore getBuiltinModule().
+// Unlike import(), getBuiltinModule() does not throw in a runtime that lacks the module, and bundlers ignore it.
 function builtIn(): SqliteDriver {
-  return process.getBuiltinModule('node:sqlite').DatabaseSync;
+  const sqlite = process.getBuiltinModule('node:sqlite') as { DatabaseSync: SqliteDriver } | undefined;
+  if (sqlite) return sqlite.DatabaseSync;
+  throw new LockOptionsError(
+    `${CALL_SITE}: this runtime has no node:sqlite. Install better-sqlite3, and use that driver.`,
+  );
 }
