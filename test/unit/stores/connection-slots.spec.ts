@@ -62,7 +62,7 @@ it('ends the wait of a caller that has gone', async () => {
 
   caller.abort();
   await elapse(1);
-  expect(gone?.state).toMatch(/dropped/);
+  expect(gone?.state).toMatch(/still waiting/);
 
   slots.free('call', true);
   await elapse(1);
