@@ -329,6 +329,12 @@ export interface LockStore {
   onWarning?: ((warning: string) => void) | undefined;
 
   /**
+   * Set by the engine. The store calls it when it hears that some process has released a key by force. The engine then
+   * verifies its leases of that key, so a spurious call is harmless.
+   */
+  onEviction?: ((key: string) => void) | undefined;
+
+  /**
    * Connects, checks the configuration and permissions, and creates any missing tables or other objects. The engine
    * calls it again after a failure. Must reject promptly if the store is closed in the meantime.
    */

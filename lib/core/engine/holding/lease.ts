@@ -180,6 +180,19 @@ export class Lease implements Due {
     return this.#renewInTurn(() => ttl ?? this.#renewalTtl);
   }
 
+  /**
+   * Handles an inspection that has not shown the lease. A renewal decides where the store has them, because Redlock's
+   * inspection can miss a holder while a node is down. Never rejects.
+   */
+  async onMissing(): Promise<void> {
+    if (!this.isRenewable) {
+      this.lose(GONE, new Error('an inspection found that the key is gone or has another owner'));
+      return;
+    }
+    const remaining = (): number => Math.ceil(this.validUntil - this.context.clock.now());
+    await this.#renewInTurn(() => (this.#autoRenew || this.#isRetained ? this.#renewalTtl : Math.max(1, remaining())));
+  }
+
   /** Makes the lease last for at least `duration` ms. Never rejects. */
   async extend(duration: number): Promise<Renewal> {
     const { clock } = this.context;
