@@ -13,6 +13,7 @@ import {
   withoutNamespace,
   withoutWildcard,
 } from '../core/keys/index.js';
+import { ownersOf } from '../core/runtime/inspection.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql/tables/schema.js';
@@ -234,8 +235,10 @@ function inspect({ runtime }: LockService, key: string): Promise<StoreInspection
 }
 
 async function release(locks: LockService, found: ListedKey, sure: boolean): Promise<number> {
+  const { runtime } = locks;
+  const owners = sure ? undefined : ownersOf(found);
   if (!sure) {
-    const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner);
+    const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner ?? 'an unknown holder');
     const risk =
       holders.length > 1
         ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
@@ -244,16 +247,13 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
     if (canonicalKey((await prompt('Type the key to release it: ')) ?? '') !== found.key)
       return print('Nothing was released.', 1);
     const now = await inspect(locks, found.key);
-    if (now !== undefined && ownersOf(now) !== ownersOf(found))
+    if (now !== undefined && ownersOf(now)?.join() !== owners?.join())
       return print(`"${found.key}" now has a different holder. Nothing was released.`, 1);
   }
-  return (await locks.forceRelease(found.key))
+  return (await runtime.engine.forceRelease(runtime.backend(undefined, 'release'), found.key, owners))
     ? print(`"${found.key}" was released.`)
-    : print(`"${found.key}" is free.`, 1);
+    : print(`"${found.key}" is no longer held by that holder.`, 1);
 }
-
-const ownersOf = ({ owner, holders }: StoreInspection): string =>
-  (holders?.map((each) => each.owner) ?? [owner]).sort().join();
 
 /** Returns one table row per holder. */
 function linesOf(found: ListedKey): string[][] {

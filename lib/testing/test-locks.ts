@@ -236,7 +236,8 @@ class TestStore implements LockStore {
   readonly renew: NonNullable<LockStore['renew']> = (requests) => this.#ifAvailable(() => this.memory.renew(requests));
   readonly inspect: LockStore['inspect'] = (key) => this.#ifAvailable(() => this.memory.inspect(key));
   readonly list: NonNullable<LockStore['list']> = (request) => this.#ifAvailable(() => this.memory.list(request));
-  readonly forceRelease: LockStore['forceRelease'] = (key) => this.#ifAvailable(() => this.memory.forceRelease(key));
+  readonly forceRelease: LockStore['forceRelease'] = (...args) =>
+    this.#ifAvailable(() => this.memory.forceRelease(...args));
   /** Does nothing, because other modules may share the store. */
   readonly close: LockStore['close'] = () => Promise.resolve();
 

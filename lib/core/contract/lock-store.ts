@@ -378,8 +378,13 @@ export interface LockStore {
   /** Lists the keys that are currently held, in any order. Omitted if the store cannot list keys. */
   list?(request: ListRequest): Promise<ListedKey[]>;
 
-  /** Removes all holders of a key, and grants it to the next waiter. Returns `false` if the key was free. */
-  forceRelease(key: string): Promise<boolean>;
+  /**
+   * Removes the holders of a key, and grants it to the next waiter. Returns whether it has removed any.
+   *
+   * @param owner the only holder to remove, as {@link inspect} has reported it. The comparison and the removal must be
+   *   atomic, so that a late request cannot evict a successor.
+   */
+  forceRelease(key: string, owner?: string): Promise<boolean>;
 
   /**
    * Closes the connections that the store opened itself, but not clients that the application passed in. Leases remain

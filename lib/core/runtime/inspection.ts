@@ -68,6 +68,12 @@ export async function list(engine: LockEngine, backend: Backend, request: ListRe
   return found.map((each) => toInspection(engine, backend, each.key, each));
 }
 
+/** Returns the owner tokens of a key's holders in sorted order, or `undefined` unless the store reports them all. */
+export function ownersOf(found: StoreInspection): string[] | undefined {
+  const owners = (found.holders ?? [found]).map(({ owner }) => owner);
+  return owners.every((owner) => owner !== undefined) ? owners.sort() : undefined;
+}
+
 function toInspection(engine: LockEngine, backend: Backend, key: string, found: StoreInspection): LockInspection {
   const { waiters, limit = 1, holders = [found] } = found;
   return {

@@ -35,7 +35,7 @@ class LongerSessions implements LockStore {
   readonly open: LockStore['open'] = (onRetry) => this.store.open(onRetry);
   readonly abandon: LockStore['abandon'] = (key, owner) => this.store.abandon(key, owner);
   readonly inspect: LockStore['inspect'] = (key) => this.store.inspect(key);
-  readonly forceRelease: LockStore['forceRelease'] = (key) => this.store.forceRelease(key);
+  readonly forceRelease: LockStore['forceRelease'] = (...args) => this.store.forceRelease(...args);
   readonly close: LockStore['close'] = () => this.use.close({ keepHolds: true });
   private readonly use: StoreUse<LockStore>;
   private readonly store: LockStore;

@@ -74,8 +74,8 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
 
   inspect(key: string): Promise<StoreInspection | undefined>;
   list(request: ListRequest): Promise<ListedKey[]>;
-  /** Removes the entries that hold the key. */
-  forceRelease(key: string): Promise<boolean>;
+  /** Removes the entries that hold the key, or only that of `owner`. */
+  forceRelease(key: string, owner?: string): Promise<boolean>;
   /** Returns a transaction condition that is true only while the entry exists. */
   clauseOf(key: string, entry: Entry): C;
 

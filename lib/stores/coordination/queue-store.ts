@@ -127,8 +127,8 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return this.#request((dialect) => dialect.list(request));
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#request((dialect) => dialect.forceRelease(key));
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return this.#request((dialect) => dialect.forceRelease(key, owner));
   }
 
   guardTxn(lock: GuardedLock): readonly [C, ...C[]] {

@@ -175,7 +175,8 @@ export class MemoryStore implements LockStore {
     return found;
   }
 
-  async forceRelease(key: string): Promise<boolean> {
+  async forceRelease(key: string, only?: string): Promise<boolean> {
+    if (only !== undefined) return this.#release(key, only);
     const found = this.inspectSync(key);
     const owners = (found?.holders ?? [found]).map((holder) => holder?.owner ?? '');
     return owners.map((owner) => this.#release(key, owner)).some(Boolean);

@@ -180,8 +180,8 @@ class MongodbStore implements LockStore {
     return held.map((found) => ({ key: found.key, ...inspectionOf(found) }));
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#leases.update({ key, condition: IS_LIVE, fields: NO_LEASE });
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return this.#leases.update({ key, condition: owner === undefined ? IS_LIVE : isHeldBy(owner), fields: NO_LEASE });
   }
 
   close(): Promise<void> {

@@ -85,6 +85,16 @@ function shared(suite: ConformanceSuite): void {
       await context.take(c, key);
     });
 
+    test('a forced release that names an owner ends only its hold', async (context, key, a, b, c) => {
+      const first = await context.take(a, key, { mode: SHARED });
+      const second = await context.take(b, key, { mode: SHARED });
+      assert.equal(await c.forceRelease(key, first.owner), true);
+      assert.equal(await c.forceRelease(key, first.owner), false);
+      assert.equal(await context.isTaken(c, key), true);
+      assert.equal(await c.forceRelease(key, second.owner), true);
+      await context.take(c, key);
+    });
+
     test('a late release returns false, and leaves a successor in the other mode alone', async (context, key, a, b) => {
       for (const [mode, next] of [
         [SHARED, EXCLUSIVE],

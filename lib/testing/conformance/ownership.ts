@@ -85,6 +85,15 @@ export function ownership(suite: ConformanceSuite): void {
       assert.equal(await next.release(), true);
     });
 
+    test('a forced release that names an owner leaves any other holder alone', async (context, key, a, b) => {
+      const former = await context.take(a, key);
+      assert.equal(await b.forceRelease(key, ownerToken()), false);
+      assert.equal(await b.forceRelease(key, former.owner), true);
+      const next = await context.take(a, key);
+      assert.equal(await b.forceRelease(key, former.owner), false);
+      assert.equal(await next.release(), true);
+    });
+
     test('a forced release of a free key returns false', async (context) => {
       assert.equal(await (await context.store()).forceRelease(context.key()), false);
     });

@@ -73,7 +73,8 @@ export class KeyValueStore implements LockStore {
     return owner === undefined ? undefined : { owner, label: label.join(' ') };
   }
 
-  async forceRelease(key: string): Promise<boolean> {
+  async forceRelease(key: string, owner?: string): Promise<boolean> {
+    if (owner !== undefined) return this.#remove(key, owner);
     const value = await this.database.get(key);
     return value !== undefined && (await this.database.compareAndSwap(key, value, undefined, 0));
   }

@@ -72,7 +72,7 @@ export class VirtualFleet {
       renew: (requests) => store.renew!(requests),
       abandon: (key, owner) => store.abandon(key, owner),
       inspect: (key) => store.inspect(key),
-      forceRelease: (key) => store.forceRelease(key),
+      forceRelease: (...args) => store.forceRelease(...args),
       // Other processes still use it.
       close: async () => undefined,
       ...overrides,

@@ -24,7 +24,7 @@ export function memoryProcess(store: LockStore): LockStore {
     transfer: (request) => store.transfer!(request),
     inspect: (key) => store.inspect(key),
     list: (request) => store.list!(request),
-    forceRelease: (key) => store.forceRelease(key),
+    forceRelease: (...args) => store.forceRelease(...args),
     close: async () => closing.abort(new Error('this process has closed its store')),
   };
 }

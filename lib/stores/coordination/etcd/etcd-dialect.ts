@@ -138,8 +138,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
     return this.#holders.list(request);
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#holders.remove(this.#names.queue(key));
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return this.#holders.remove(this.#names.queue(key), owner);
   }
 
   toLockError(error: unknown): LockError {
@@ -191,10 +191,11 @@ class EtcdHolders {
     }
   }
 
-  /** Removes the entries of all holders. */
-  async remove(queue: KeyRange): Promise<boolean> {
+  /** Removes the entries of all holders, or only that of `owner`. */
+  async remove(queue: KeyRange, owner?: string): Promise<boolean> {
     for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
-      const [entries] = await this.#holding(queue);
+      const [holding] = await this.#holding(queue);
+      const entries = holding.filter((entry) => owner === undefined || ownerOf(entry) === owner);
       if (entries.length === 0) return false;
       const removals = await Promise.all(entries.map((entry) => this.requests.removeExactly(entry)));
       // If a request was retried, its first attempt may have removed the entry.
@@ -217,15 +218,17 @@ class EtcdHolders {
       rpc.leaseTimeToLive({ ID: entry.lease, keys: false }, options),
     );
     const remaining = leaseTime(lease);
-    const { owner, label } = parseEntryValue(entry.value);
     return {
-      owner: owner ?? String(entry.key),
-      label,
+      owner: ownerOf(entry),
+      label: parseEntryValue(entry.value).label,
       remaining: remaining > 0 ? remaining : undefined,
       fence: BigInt(entry.create_revision),
     };
   }
 }
+
+/** An entry that is not understood goes by its name. */
+const ownerOf = ({ key, value }: EtcdKeyValue): string => parseEntryValue(value).owner ?? String(key);
 
 /**
  * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.

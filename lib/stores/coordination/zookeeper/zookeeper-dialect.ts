@@ -136,10 +136,12 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     });
   }
 
-  async forceRelease(key: string): Promise<boolean> {
+  async forceRelease(key: string, owner?: string): Promise<boolean> {
     const { requests } = await this.#sessions.ready();
     const parent = this.#keyNodes.pathOf(key);
-    const holders = holdersOf(await requests.freshQueue(parent));
+    const holders = holdersOf(await requests.freshQueue(parent)).filter(
+      (each) => owner === undefined || each.owner === owner,
+    );
     const removed = await Promise.all(holders.map(({ name }) => requests.remove(`${parent}/${name}`)));
     return removed.includes(true);
   }

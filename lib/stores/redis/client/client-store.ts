@@ -10,7 +10,7 @@ export interface ClientResources {
   readonly warnings: readonly string[];
   readonly locks: {
     inspect(key: string): Promise<StoreInspection | undefined>;
-    forceRelease(key: string): Promise<boolean>;
+    forceRelease(key: string, owner?: string): Promise<boolean>;
   };
   close(reason: LockStoreError): Promise<void>;
 }
@@ -50,8 +50,8 @@ export abstract class ClientStore<S extends ClientResources> {
     return this.lifecycle.use(({ locks }) => locks.inspect(key));
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.lifecycle.use(({ locks }) => locks.forceRelease(key));
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return this.lifecycle.use(({ locks }) => locks.forceRelease(key, owner));
   }
 
   close(): Promise<void> {

@@ -198,13 +198,13 @@ export class RedlockLocks {
   }
 
   /**
-   * Deletes all votes for a key, including those of a minority. Returns whether the key may have had a holder.
+   * Deletes the votes for a key, or those of one owner, including those of a minority. Returns whether the key may have had a holder.
    *
    * @throws LockStoreError if too few nodes reply, so that the key may still be held
    */
-  async forceRelease(key: string): Promise<boolean> {
+  async forceRelease(key: string, owner?: string): Promise<boolean> {
     const quorum = await broadcast(this.nodes, {
-      request: (node) => node.clear(key),
+      request: (node) => node.clear(key, owner),
       decided: ({ hasQuorum }) => hasQuorum,
       awaitAll: true,
     });

@@ -182,9 +182,10 @@ export class RedlockNode {
     return this.#run(inspectScript, [key], []);
   }
 
-  /** Deletes the vote for a key, whoever owns it. */
-  clear(key: string): Promise<WithdrawReply> {
-    return this.#withdraw(key, '', 0);
+  /** Deletes the vote of `owner` for a key, in any round. Default: that of any owner. */
+  clear(key: string, owner = ''): Promise<WithdrawReply> {
+    // The script compares 32 characters, but the value of another library can be longer.
+    return this.#withdraw(key, owner.slice(0, 32), Number.MAX_SAFE_INTEGER);
   }
 
   close(reason: LockStoreError): void {

@@ -155,9 +155,10 @@ export class RedisLocks implements Releaser {
     return [...listed.values()];
   }
 
-  async forceRelease(key: string): Promise<boolean> {
-    const { reply } = await this.connection.run(releaseScript, this.#lockAndQueue(key), [NOBODY, this.queue(), '']);
-    return reply === 'shared' ? this.leave(key, '') : reply;
+  /** @param owner the only holder to remove, or `''` for all */
+  async forceRelease(key: string, owner = ''): Promise<boolean> {
+    const { reply } = await this.#release(key, NOBODY, owner);
+    return reply === 'shared' ? this.leave(key, owner) : reply;
   }
 
   /**

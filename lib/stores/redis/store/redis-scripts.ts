@@ -369,7 +369,7 @@ export const inspectSharedScript = script(
       if (known && remaining <= 0) continue;
       limits.push(Number(limit) || Infinity);
       const age = Math.max(0, now - Number(fence) / 1_000);
-      holders.push(known ? { owner, label: label || undefined, age, remaining, fence: BigInt(fence) } : { owner });
+      holders.push(known ? { owner, label: label || undefined, age, remaining, fence: BigInt(fence) } : {});
     }
     holders.sort((a, b) => ((a.fence ?? 0n) < (b.fence ?? 0n) ? -1 : 1));
     return holders[0] && { ...holders[0], waiters: integerOf(waiters), holders, limit: Math.min(...limits) };

@@ -77,8 +77,8 @@ export function holderOf(state: KeyRow): HolderInfo | undefined {
 /** Returns the inspection result for a row with several holders. */
 export function inspectShared(state: Row, waiters: number | undefined): StoreInspection | undefined {
   const live = liveHolders(state);
-  const holders = live.map(({ owner, label, since, until }): StoreHolder => ({
-    ...{ owner, label },
+  const holders = live.map(({ owner, label, since, until, entry }): StoreHolder => ({
+    ...{ owner: entry === undefined ? owner : undefined, label },
     ...{ age: Math.max(0, state.now - since), remaining: until - state.now },
   }));
   return holders[0] && { ...holders[0], waiters, holders, limit: Math.min(...live.map(({ limit }) => limit)) };

@@ -79,16 +79,7 @@ export interface HolderUpdate {
 /** The operations on a lock table. Each commits on its own, and all times are on the table's clock. */
 export interface LockTable extends Pick<
   LockStore,
-  | 'name'
-  | 'guarantees'
-  | 'description'
-  | 'warnings'
-  | 'onWarning'
-  | 'open'
-  | 'abandon'
-  | 'inspect'
-  | 'forceRelease'
-  | 'close'
+  'name' | 'guarantees' | 'description' | 'warnings' | 'onWarning' | 'open' | 'abandon' | 'inspect' | 'close'
 > {
   /**
    * Makes the first attempt of an owner. An owner that already holds the key is granted it again.
@@ -100,6 +91,8 @@ export interface LockTable extends Pick<
   poll(acquisition: Acquisition, ticketLife: number): Promise<AttemptResult>;
   /** Releases a key, and returns whether the owner still held it. */
   release(key: string, owner: string): Promise<boolean>;
+  /** Removes all holders of a key, and returns whether there were any. */
+  forceRelease(key: string): Promise<boolean>;
   /** Reads the row and the queue of a key. May reject instead if `isWanted` returns `false` when its turn has come. */
   snapshot(key: string, priority: Priority, isWanted: () => boolean): Promise<KeySnapshot>;
   /**

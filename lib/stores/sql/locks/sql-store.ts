@@ -139,8 +139,9 @@ export class SqlStore implements LockStore {
     return this.table.list(request);
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.table.forceRelease(key);
+  async forceRelease(key: string, owner?: string): Promise<boolean> {
+    if (owner === undefined) return this.table.forceRelease(key);
+    return (await this.table.release(key, owner)) || this.#shared.release(key, owner);
   }
 
   close(): Promise<void> {
