@@ -1,7 +1,15 @@
 import type { HolderInfo, StoreHolder, StoreInspection } from '../../../core/contract/index.js';
 import { batchOf } from '../client/redis-batches.js';
 import { flagOf, flagsOf, integerOf, listOf, script, textOf, type RedisScript } from '../client/redis-script.js';
-import { admission, lockValue, nextFence, serverTime, sharedHolders, waiterQueue } from './script-includes.js';
+import {
+  admission,
+  countWaiters,
+  lockValue,
+  nextFence,
+  serverTime,
+  sharedHolders,
+  waiterQueue,
+} from './script-includes.js';
 
 // Exclusive locks. Lua creates each function at every run, so these scripts include the queue only where they need it.
 
@@ -154,7 +162,7 @@ function inspectReply(reply: unknown): StoreInspection | 'shared' | undefined {
  * Reads the holder of a lock. It does not write.
  *
  * KEYS: 1 lock · 2 queue
- * Returns: {value, remaining ms, queue length, server time in seconds, µs}, or nil if the lock is free.
+ * Returns: {value, remaining ms, live waiters, server time in seconds, µs}, or nil if the lock is free.
  */
 const inspectBody = `
 local value = redis.call('GET', KEYS[1])
@@ -162,9 +170,9 @@ if not value then
   return nil
 end
 local remaining = redis.call('PTTL', KEYS[1])
-local waiters = redis.call('LLEN', KEYS[2])
 local time = server_time()
-return {value, remaining, waiters, time[1], time[2]}
+${countWaiters}
+return {value, remaining, count_waiters(KEYS[2], time), time[1], time[2]}
 `;
 export const inspectScript = script('inspect', inspectReply, serverTime, inspectBody);
 
@@ -352,7 +360,7 @@ return outcomes
  * Reads all holders of a key. It does not write.
  *
  * KEYS: 1 holders · 2 queue
- * Returns: {server time in seconds, µs, queue length, owner, entry, owner, entry, …}.
+ * Returns: {server time in seconds, µs, live waiters, owner, entry, owner, entry, …}.
  */
 export const inspectSharedScript = script(
   'inspect shared',
@@ -375,10 +383,11 @@ export const inspectSharedScript = script(
     return holders[0] && { ...holders[0], waiters: integerOf(waiters), holders, limit: Math.min(...limits) };
   },
   serverTime,
+  countWaiters,
   `
 local time = server_time()
 local found = redis.call('HGETALL', KEYS[1])
-table.insert(found, 1, redis.call('LLEN', KEYS[2]))
+table.insert(found, 1, count_waiters(KEYS[2], time))
 table.insert(found, 1, time[2])
 table.insert(found, 1, time[1])
 return found

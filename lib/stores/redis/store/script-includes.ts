@@ -273,6 +273,22 @@ end
 `;
 
 /**
+ * count_waiters(list, time) counts the entries that have not expired at `time`, a result of server_time(). That of a
+ * dead process stays in the list until its turn comes.
+ */
+export const countWaiters = `
+local function count_waiters(list, time)
+  local count, now = 0, time[1] * 1000 + time[2] / 1000
+  for _, text in ipairs(redis.call('LRANGE', list, 0, -1)) do
+    if (tonumber(string.match(text, '^%x+:%x+:(%d+)')) or 0) > now then
+      count = count + 1
+    end
+  end
+  return count
+end
+`;
+
+/**
  * A waiter whose turn has come is woken, and has a reservation until its own script call takes the lock.
  *
  * A waiter whose process is no longer subscribed gets none. That is unknown in a cluster, for a waiter that polls, and
