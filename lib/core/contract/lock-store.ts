@@ -234,7 +234,7 @@ export interface StoreHolder {
  * @experimental It can change in any release.
  */
 export interface StoreInspection extends StoreHolder {
-  /** The number of processes that are queued for the key. */
+  /** The number of requests that are queued for the key. */
   readonly waiters?: number | undefined;
   /** All holders, oldest first, if the key is held in shared or permit mode. */
   readonly holders?: readonly StoreHolder[] | undefined;
@@ -318,6 +318,8 @@ export interface LockStore {
   readonly allowDataLoss?: boolean | undefined;
   /** Whether ordinary restarts can erase a lease. Durable jobs, which keep their progress in one, are then refused. */
   readonly isVolatile?: boolean | undefined;
+  /** Whether a holder in another process hears of a forced release at once, and not only at its next renewal. */
+  readonly notifiesHolders?: boolean | undefined;
 
   /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */
   readonly warnings?: readonly string[];

@@ -73,6 +73,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly description: string;
   readonly guarantees = GUARANTEES;
   readonly modes = ['exclusive', 'shared', 'permits'] as const;
+  readonly notifiesHolders = true;
   onWarning?: ((warning: string) => void) | undefined;
 
   /** The sessions that have not ended. */

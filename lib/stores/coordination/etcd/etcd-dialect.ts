@@ -19,7 +19,7 @@ import { EtcdEntries } from './etcd-entries.js';
 import { toLockError, unreached } from './etcd-errors.js';
 import { EtcdNames, limitOf, newLeaseId, type KeyRange } from './etcd-names.js';
 import type { EtcdSettings } from './etcd-options.js';
-import { all, first, found, foundAll, get, leaseTime, put, type EtcdKeyValue } from './etcd-protocol.js';
+import { all, first, found, foundAll, get, leaseTime, put, remove, type EtcdKeyValue } from './etcd-protocol.js';
 import { EtcdRequests } from './etcd-requests.js';
 import { EtcdSessions, type EtcdSession } from './etcd-sessions.js';
 import { EtcdWatches } from './etcd-watches.js';
@@ -199,9 +199,19 @@ class EtcdHolders {
       if (entries.length === 0) return false;
       const removals = await Promise.all(entries.map((entry) => this.requests.removeExactly(entry)));
       // If a request was retried, its first attempt may have removed the entry.
-      if (removals.some(({ reply, repeated }) => reply.succeeded || repeated)) return true;
+      if (!removals.some(({ reply, repeated }) => reply.succeeded || repeated)) continue;
+      // If this fails, a holder finds out after its next keep-alive.
+      await Promise.allSettled(new Set(entries.map(({ lease }) => lease)).values().map((lease) => this.#notify(lease)));
+      return true;
     }
     throw new LockStoreError(`etcd: the holder changed during each of ${MAX_ATTEMPTS} attempts to remove it`);
+  }
+
+  /** Watches see only deletions, and one transaction cannot both create and delete a name. */
+  async #notify(lease: string): Promise<void> {
+    const name = this.names.eviction(lease);
+    await this.requests.txn({ success: [put(name, '', lease)] });
+    await this.requests.txn({ success: [remove(name)] });
   }
 
   /** Returns the entries that hold the key, and the holder limit of each. */

@@ -42,6 +42,11 @@ export class EtcdNames {
     return `${this.prefix}/sessions/${lease}`;
   }
 
+  /** Returns the name that is deleted to make a session check its entries. */
+  eviction(lease: string): string {
+    return `${this.session(lease)}/evicted`;
+  }
+
   #folder(key: string): string {
     return `${this.prefix}/${createHash('sha256').update(key, 'utf8').digest('hex')}/`;
   }

@@ -96,13 +96,18 @@ export class EtcdSessions {
     return opening;
   }
 
-  /** Starts the keep-alives and the marker watch of a new session, which may already have ended. */
+  /** Starts the keep-alives and the watches of a new session, which may already have ended. */
   #keep(session: EtcdSession): EtcdSession {
     this.#existing.add(session);
     session.keep();
-    const stopWatching = this.watches.add(session.marker, BigInt(session.epoch), () => void session.verify());
+    const seen = BigInt(session.epoch);
+    const stopWatching = this.watches.add(session.marker, seen, () => void session.verify());
+    // A failed check is repeated after the next keep-alive.
+    const onEviction = (): void => void (session.holds.size > 0 && this.check(session).catch(() => undefined));
+    const stopListening = this.watches.add(this.names.eviction(session.lease), seen, onEviction);
     session.onEnd(() => {
       stopWatching();
+      stopListening();
       // etcd may have ended the sessions of other processes too, and they may notice it later.
       if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE_MS;
       // Revoke the lease, so that waiters do not have to wait for it to expire.

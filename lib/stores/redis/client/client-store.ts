@@ -12,24 +12,38 @@ export interface ClientResources {
     inspect(key: string): Promise<StoreInspection | undefined>;
     forceRelease(key: string, owner?: string): Promise<boolean>;
   };
+  /** Tells every process that a holder of the key was evicted. Never rejects. */
+  announceEviction(key: string): Promise<unknown>;
   close(reason: LockStoreError): Promise<void>;
+}
+
+/** What the resources report to the engine. */
+export interface StoreListener {
+  readonly warn: (warning: string) => void;
+  readonly onEviction: (key: string) => void;
 }
 
 /** The base class of the Redis and Redlock stores. */
 export abstract class ClientStore<S extends ClientResources> {
   readonly modes: readonly LockMode['kind'][] = ['exclusive'];
+  readonly notifiesHolders = true;
 
   onWarning: ((warning: string) => void) | undefined;
+  onEviction: ((key: string) => void) | undefined;
 
   protected readonly lifecycle: Lifecycle<S>;
 
   constructor(
     readonly name: string,
-    open: (opening: Opening, warn: (warning: string) => void) => Promise<S>,
+    open: (opening: Opening, listener: StoreListener) => Promise<S>,
   ) {
+    const listener: StoreListener = {
+      warn: (warning) => this.onWarning?.(warning),
+      onEviction: (key) => this.onEviction?.(key),
+    };
     this.lifecycle = new Lifecycle<S>({
       name,
-      open: (opening) => open(opening, (warning) => this.onWarning?.(warning)),
+      open: (opening) => open(opening, listener),
       close: (resources, closed) => resources.close(closed),
     });
   }
@@ -51,7 +65,12 @@ export abstract class ClientStore<S extends ClientResources> {
   }
 
   forceRelease(key: string, owner?: string): Promise<boolean> {
-    return this.lifecycle.use(({ locks }) => locks.forceRelease(key, owner));
+    return this.lifecycle.use(async (resources) => {
+      const released = await resources.locks.forceRelease(key, owner);
+      // Also after `false`, which can be the reply to the retry of a request that has succeeded.
+      await resources.announceEviction(key);
+      return released;
+    });
   }
 
   close(): Promise<void> {

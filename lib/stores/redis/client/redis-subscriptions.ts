@@ -98,6 +98,11 @@ export class Subscriptions {
     if (this.#subscriber.ready && this.#sent.delete(channel)) this.#sendUnsubscribe(channel);
   }
 
+  /** Publishes a notification outside a lock's script. */
+  async publish(channel: string, message: string): Promise<void> {
+    await this.#publish(channel, message).catch(() => undefined);
+  }
+
   /** Checks that notifications still arrive, at most once per poll interval. Called while a caller is waiting. */
   verify(): void {
     if (this.#isClosed) return;
@@ -191,7 +196,8 @@ export class Subscriptions {
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
     let isPublished = false;
     try {
-      await this.#publishEcho(channel);
+      // The scripts would treat this process as dead. A primary does not count a subscriber on its replica.
+      if ((await this.#publish(channel, ECHO)) === 0) throw new Error('PUBLISH does not reach the subscriber');
       isPublished = sent.has(channel);
       await this.#within(echo, this.settings.timeout, 'a pub/sub test message');
       if (this.#isCurrent(subscriber)) this.#succeed();
@@ -213,17 +219,15 @@ export class Subscriptions {
     return undefined;
   }
 
-  async #publishEcho(channel: string): Promise<void> {
+  /** Returns the number of subscribers, if it is known. */
+  async #publish(channel: string, message: string): Promise<number | undefined> {
     const { connection, settings } = this;
     const { key, timeout } = settings;
-    const published = connection.run(publishScript, [key], [channel, ECHO], { timeout });
-    if (connection.driver.clustered) {
-      // The count covers only one node.
-      await published.catch(() => connection.publish(channel, ECHO, channel, timeout));
-      return;
-    }
-    // The scripts would treat this process as dead. For example, a primary does not count a subscriber on its replica.
-    if ((await published).reply === 0) throw new Error('PUBLISH does not reach the subscriber');
+    const published = connection.run(publishScript, [key], [channel, message], { timeout });
+    if (!connection.driver.clustered) return (await published).reply;
+    // The count covers only one node.
+    await published.catch(() => connection.publish(channel, message, channel, timeout));
+    return undefined;
   }
 
   #within(reply: Promise<unknown>, timeout: number, what: string): Promise<unknown> {

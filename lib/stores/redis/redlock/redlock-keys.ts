@@ -20,6 +20,11 @@ export class RedlockKeys {
     return `${this.#prefix}released:${key}`;
   }
 
+  /** The channel on which every process hears of forced releases. No key is empty, and an ACL for keys covers it. */
+  get evictions(): string {
+    return this.channel('');
+  }
+
   /**
    * Returns the stored value of a vote: `owner:round:label`, `owner:round` without a label, or `owner` if the round is
    * also 0.

@@ -11,6 +11,7 @@ import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { toLockError, WritableReplicaError } from '../client/redis-errors.js';
 import { wholeMs, type RedisScript } from '../client/redis-script.js';
 import { clusteredArgument, renewScript } from '../client/common-scripts.js';
+import type { StoreListener } from '../client/client-store.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
 import {
   detectHashSlots,
@@ -43,14 +44,13 @@ export interface VoteCall extends LeaseRequest {
   readonly label: string;
 }
 
-interface NodeSettings extends DataLossOptions {
+interface NodeSettings extends DataLossOptions, StoreListener {
   readonly keys: RedlockKeys;
   /** The database that the client must be in, if any. */
   readonly database: number | undefined;
   /** The timeout of one request, in ms. */
   readonly nodeTimeout: number;
   readonly pollInterval: number;
-  readonly warn: (warning: string) => void;
   /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
   readonly seen: Map<string, RedlockNode>;
 }
@@ -248,8 +248,7 @@ export class RedlockNode {
     await this.#run(renewScript, [key], [owner, wholeMs(PROBE_TTL_MS)], probing);
     await this.#run(inspectScript, [key], [], probing);
     await this.#withdraw(key, owner, 0, probing);
-    await this.subscriptions.open(keys.channel(key), { onMessage: () => undefined });
-    this.subscriptions.unsubscribe(keys.channel(key));
+    await this.subscriptions.open(keys.evictions, { onMessage: this.settings.onEviction });
     const memory = await readInfo(this.#connection, keys.lock(key), 'memory', timeout);
     await this.#connection.requirePrimary(keys.lock(key));
     this.warnings = checkRisks(evictionRisks(memory, this.address, 'locks'), this.settings, CALL_SITE);

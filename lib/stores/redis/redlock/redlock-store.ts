@@ -21,7 +21,7 @@ import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { LeaseHold, type Releaser } from '../../common/lease-hold.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { untilNextPoll, waitLoop, type Contention } from '../../common/wait-loop.js';
-import { ClientStore, type ClientResources } from '../client/client-store.js';
+import { ClientStore, type ClientResources, type StoreListener } from '../client/client-store.js';
 import { driverFor } from '../client/driver-factory.js';
 import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf } from '../client/redis-subscriptions.js';
@@ -83,7 +83,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   readonly #turns = new Map<string, Promise<void>>();
 
   constructor(private readonly settings: RedlockSettings) {
-    super('redlock', (opening, warn) => RedlockResources.open(settings, opening, warn));
+    super('redlock', (opening, listener) => RedlockResources.open(settings, opening, listener));
   }
 
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
@@ -183,7 +183,7 @@ class RedlockResources implements ClientResources {
   private constructor(
     private readonly nodes: readonly RedlockNode[],
     private readonly settings: RedlockSettings,
-    keys: RedlockKeys,
+    private readonly keys: RedlockKeys,
   ) {
     this.locks = new RedlockLocks(nodes, settings.nodeTimeout);
     const subscriptions = nodes.map((node) => node.subscriptions);
@@ -197,13 +197,13 @@ class RedlockResources implements ClientResources {
   static async open(
     settings: RedlockSettings,
     { signal, onRetry }: Opening,
-    warn: (warning: string) => void,
+    { warn, onEviction }: StoreListener,
   ): Promise<RedlockResources> {
     const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout, allowDataLoss } = settings;
     const keys = new RedlockKeys(prefix);
     const clientSettings = { callSite: CALL_SITE, connectTimeout };
     const seen = new Map<string, RedlockNode>();
-    const nodeSettings = { keys, database, nodeTimeout, pollInterval, allowDataLoss, warn, seen };
+    const nodeSettings = { keys, database, nodeTimeout, pollInterval, allowDataLoss, warn, onEviction, seen };
     const nodes = await Promise.all(
       sources.map(async (source) => new RedlockNode(source, await driverFor(source, clientSettings), nodeSettings)),
     );
@@ -219,6 +219,11 @@ class RedlockResources implements ClientResources {
 
   get description(): string {
     return [...this.nodes.map(({ description }) => description), `prefix "${this.settings.prefix}"`].join('; ');
+  }
+
+  announceEviction(key: string): Promise<unknown> {
+    // A stalled node must not delay the release.
+    return Promise.race(this.nodes.map(({ subscriptions }) => subscriptions.publish(this.keys.evictions, key)));
   }
 
   async close(reason: LockStoreError): Promise<void> {

@@ -17,6 +17,8 @@ export class RedisKeys {
   readonly #counter: string;
   /** The prefix of the per-process wake-up channels. Clients do not add their `keyPrefix` to channels. */
   readonly wake: string;
+  /** The channel on which every process hears of forced releases. */
+  readonly evictions: string;
 
   constructor(prefix: string, { clustered }: { readonly clustered: boolean }) {
     this.start = `{${prefix}`;
@@ -24,6 +26,7 @@ export class RedisKeys {
     this.#counters = clustered ? new FenceCounters(prefix) : undefined;
     this.#counter = `{${prefix}}::fence`;
     this.wake = `${prefix}:wake:`;
+    this.evictions = `${this.wake}all`;
   }
 
   lock(key: string): string {

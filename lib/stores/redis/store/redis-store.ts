@@ -18,7 +18,7 @@ import { isShared, LeaseHold, renewLeases, SharedHold, type LeaseRequest } from 
 import type { Opening } from '../../common/lifecycle.js';
 import { asUnsent } from '../../common/store-errors.js';
 import { untilNextPoll } from '../../common/wait-loop.js';
-import { ClientStore, type ClientResources } from '../client/client-store.js';
+import { ClientStore, type ClientResources, type StoreListener } from '../client/client-store.js';
 import { RENEWALS_PER_SCRIPT } from '../client/common-scripts.js';
 import { pollIntervalOf, type Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
@@ -57,7 +57,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   override readonly modes = ['exclusive', 'shared', 'permits'] as const;
 
   constructor(private readonly settings: RedisSettings) {
-    super('redis', (opening, warn) => RedisResources.open(settings, opening, warn));
+    super('redis', (opening, listener) => RedisResources.open(settings, opening, listener));
   }
 
   get guarantees(): StoreGuarantees {
@@ -179,7 +179,7 @@ class RedisResources implements ClientResources {
   }
 
   /** Connects, probes the server and subscribes. Closes the connections if that fails. */
-  static open(settings: RedisSettings, opening: Opening, warn: (warning: string) => void): Promise<RedisResources> {
+  static open(settings: RedisSettings, opening: Opening, { warn, onEviction }: StoreListener): Promise<RedisResources> {
     const names = new RedisKeys(settings.prefix, { clustered: false });
     const profile = {
       keeps: 'locks',
@@ -193,6 +193,7 @@ class RedisResources implements ClientResources {
       const resources = new RedisResources(server, settings, new RedisKeys(settings.prefix, server.driver));
       await resources.#probe();
       await resources.wakeUps.subscribe(resources.keys.wake);
+      resources.subscriptions.subscribe(resources.keys.evictions, { onMessage: onEviction });
       return resources;
     });
   }
@@ -202,6 +203,10 @@ class RedisResources implements ClientResources {
     const notifiedLocks = new RedisLocks(server.connection, keys, () => this.#notified);
     await probe(this.locks, notifiedLocks, (key) => server.requireSameDatabase(keys.lock(key)));
     this.warnings = await server.check();
+  }
+
+  announceEviction(key: string): Promise<void> {
+    return this.subscriptions.publish(this.keys.evictions, key);
   }
 
   async close(reason: unknown): Promise<void> {
