@@ -1,8 +1,15 @@
 // The JSON that the page receives on each refresh.
-import { createHmac, randomBytes } from 'node:crypto';
-import { modeOf, type LockMode } from '../core/contract/index.js';
+import { createHash, createHmac, randomBytes } from 'node:crypto';
+import {
+  modeOf,
+  type ListedKey,
+  type LockMode,
+  type StoreHolder,
+  type StoreInspection,
+} from '../core/contract/index.js';
+import type { WaitingCalls } from '../core/engine/lock-engine.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
-import type { LockHolder, LockInspection } from '../core/runtime/inspection.js';
+import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../core/runtime/job-inspection.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
@@ -12,7 +19,9 @@ export interface InspectorState {
   readonly instance: string;
   /** Whether keys are shown. */
   readonly keys: boolean;
-  readonly stores: readonly StoreName[];
+  readonly stores: readonly ShownStore[];
+  /** The time since the oldest part of this state was read from its store, in ms. */
+  readonly age: number;
   readonly locks: LocksPage | Unavailable;
   readonly leaders: readonly ShownLeader[] | Unavailable;
   /** Whether there are more elections than `leaders` lists. */
@@ -22,6 +31,11 @@ export interface InspectorState {
   readonly moreJobs: boolean;
   readonly minutes: number;
   readonly recent: readonly RecentTemplate[];
+}
+
+export interface ShownStore extends StoreName {
+  /** Whether a holder hears of a release at once. */
+  readonly notifiesHolders: boolean;
 }
 
 /** The name of a lock on the page. */
@@ -49,8 +63,14 @@ interface LockRow extends ShownName, ShownHolder {
   /** The maximum number of concurrent holders, or `null` if unlimited. */
   readonly limit: number | null;
   readonly holders: readonly ShownHolder[];
-  readonly waiters: number | null;
-  readonly localWaiters: number;
+  /** What a release has to name. `null` if the store does not tell one holder from the next. */
+  readonly acquisitions: readonly string[] | null;
+  readonly waiting: WaitingCalls;
+}
+
+/** A held key, with the calls that waited for it when it was read. */
+export interface HeldLock extends ListedKey {
+  readonly waiting: WaitingCalls;
 }
 
 export interface LocksPage {
@@ -58,8 +78,8 @@ export interface LocksPage {
   readonly page: number;
   readonly pages: number;
   readonly total: number;
-  /** The number of waiters, summed over all pages. */
-  readonly waiting: number;
+  /** The sum over all pages. */
+  readonly waiting: WaitingCalls;
   /** Whether the listing reached its limit, so that more locks may be held. */
   readonly more: boolean;
   /** Whether the store cannot list its keys, so that `prefix` was looked up as a whole key. */
@@ -99,8 +119,22 @@ export function hashOf(key: string): string {
   return createHmac('sha256', SECRET).update(key).digest('hex').slice(0, 12);
 }
 
-export function lockRow(lock: LockInspection, name: ShownName): LockRow {
-  const { key, store, limit, holders, waiters, localWaiters } = lock;
+/** Stores list only the start of a long key. This much of it is the same in a listing and in an inspection. */
+const LISTED_KEY_LENGTH = 256;
+
+/**
+ * Names each holder's acquisition of a key in a store. Every instance computes the same names, and they reveal neither
+ * the key nor an owner token, which is random.
+ */
+export function acquisitionsOf(store: string, key: string, found: StoreInspection): string[] | undefined {
+  return ownersOf(found)?.map((owner) => {
+    const acquisition = JSON.stringify([store, key.slice(0, LISTED_KEY_LENGTH), owner]);
+    return createHash('sha256').update(acquisition).digest('base64url').slice(0, 12);
+  });
+}
+
+export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {
+  const { key, limit = 1, holders = [lock], waiting } = lock;
   return {
     id: hashOf(`${store}\n${key}`),
     ...name,
@@ -108,16 +142,12 @@ export function lockRow(lock: LockInspection, name: ShownName): LockRow {
     mode: modeOf(limit).kind,
     limit: limit === Infinity ? null : limit,
     holders: holders.map(shownHolder),
-    waiters: waiters ?? null,
-    localWaiters,
+    acquisitions: acquisitionsOf(store, key, lock) ?? null,
+    waiting,
   };
 }
 
-export function shownHolder({ holder, age, remaining, fencingToken }: LockHolder): ShownHolder {
-  return {
-    holder: holder ?? null,
-    age: age ?? null,
-    remaining: remaining ?? null,
-    token: fencingToken?.toString() ?? null,
-  };
+export function shownHolder(found: StoreHolder): ShownHolder {
+  const { holder = null, age = null, remaining = null, fencingToken } = toHolder(found);
+  return { holder, age, remaining, token: fencingToken?.toString() ?? null };
 }

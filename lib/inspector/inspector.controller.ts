@@ -5,14 +5,8 @@ import { HttpAdapterHost, type AbstractHttpAdapter } from '@nestjs/core';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
 import type { InspectorGuard } from './inspector-options.js';
-import {
-  InspectorService,
-  LOCK_ORDERS,
-  type LockOrder,
-  type NamedHolder,
-  type ReleaseRequest,
-  type StateRequest,
-} from './inspector.service.js';
+import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
+import { LockReleases, type ReleaseOutcome, type ReleaseRequest } from './lock-releases.js';
 import { PAGE_FILES } from './page-files.generated.js';
 
 /** The fields common to Express and Fastify requests. */
@@ -47,6 +41,15 @@ const TYPES = {
   svg: 'image/svg+xml',
 } as const;
 
+const STATUSES: Record<ReleaseOutcome, number> = {
+  released: 200,
+  ended: 200,
+  free: 404,
+  other: 409,
+  unsent: 503,
+  unknown: 504,
+};
+
 /** Creates the controller class, because its path and guards are known only when the module is configured. */
 export function inspectorController(path: string, guards: readonly InspectorGuard[]): Type {
   @Controller({ path, version: VERSION_NEUTRAL })
@@ -55,6 +58,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     constructor(
       @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
       @Inject(InspectorService) private readonly inspector: InspectorService,
+      @Inject(LockReleases) private readonly releases: LockReleases,
     ) {}
 
     /** {@link routePage} sets its paths. */
@@ -90,15 +94,12 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     }
 
     private async tryRelease(request: HttpRequest): Promise<[status: number, body: object]> {
-      if (!isSameOrigin(request.headers)) {
-        return [403, { message: 'Only same-origin requests can release locks. A proxy must forward the Host header.' }];
-      }
+      if (!isSameOrigin(request.headers)) return [403, { outcome: 'cross-origin' }];
       const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
-      if (wanted === undefined)
-        return [400, { message: 'Send JSON of the form { store, key, holders: [{ holder, token }] }.' }];
-      const outcome = await this.inspector.release(wanted, senderOf(request));
+      if (wanted === undefined) return [400, { message: 'Send JSON of the form { store, key, acquisitions }.' }];
+      const outcome = await this.releases.release(wanted, senderOf(request));
       this.inspector.refresh();
-      return [{ released: 200, free: 404, changed: 409 }[outcome], { outcome }];
+      return [STATUSES[outcome], { outcome }];
     }
 
     /** Writes the response directly, because the application's interceptors may transform return values. */
@@ -159,14 +160,11 @@ function readStateRequest(body: unknown, stores: readonly StoreName[]): StateReq
 /** Returns `undefined` if the body is invalid. */
 function readReleaseRequest(body: unknown, stores: readonly StoreName[]): ReleaseRequest | undefined {
   if (!isObject(body)) return undefined;
-  const { store, key, holders, ...unknown } = body;
+  const { store, key, acquisitions, ...unknown } = body;
   if (Object.keys(unknown).length > 0) return undefined;
   if (!isOneOf(namesOf(stores), store) || !isString(key) || key === '') return undefined;
-  return Array.isArray(holders) && holders.every(isHolder) ? { store, key, holders } : undefined;
+  return Array.isArray(acquisitions) && acquisitions.every(isString) ? { store, key, acquisitions } : undefined;
 }
-
-const isHolder = (value: unknown): value is NamedHolder =>
-  isObject(value) && [value['holder'], value['token']].every((each) => each === null || isString(each));
 
 const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }) => name);
 

@@ -16,6 +16,7 @@ import {
 import { inspectorController, routePage } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
+import { LockReleases } from './lock-releases.js';
 import { RecentEvents } from './recent-events.js';
 
 const OPTIONS = Symbol('nestjs-distributed-lock:inspector-options');
@@ -55,7 +56,7 @@ const ConfigurableModule: Type<object> & {
  *
  * @experimental It can change in any release.
  */
-@Module({ providers: [InspectorService, DeclaredLocks, JobHistory, RecentEvents] })
+@Module({ providers: [InspectorService, LockReleases, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends ConfigurableModule {
   @Inject(HttpAdapterHost) private readonly host!: HttpAdapterHost;
   @Inject(CONTROLLER) private readonly controller!: Type;

@@ -1,41 +1,46 @@
-import { Inject, Injectable, Logger } from '@nestjs/common';
-import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
+import { Inject, Injectable } from '@nestjs/common';
+import type { ListedKey } from '../core/contract/index.js';
+import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import { runKey } from '../core/jobs/cursor.js';
-import { searchAsTyped, withoutWildcard } from '../core/keys/index.js';
-import type { LockInspection } from '../core/runtime/inspection.js';
+import { CLAIM_PREFIX } from '../core/jobs/tick.js';
+import { canonicalKey, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { progressOf } from '../core/runtime/job-inspection.js';
 import { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 import {
   hashOf,
   lockRow,
   shownHolder,
+  type HeldLock,
   type InspectorState,
   type LocksPage,
   type ShownHolder,
   type ShownJob,
   type ShownLeader,
   type ShownName,
+  type ShownStore,
   type Unavailable,
 } from './inspector-state.js';
 import { JobHistory } from './job-history.js';
+import { isKey } from './lock-releases.js';
 import { MINUTES, RecentEvents } from './recent-events.js';
+import { Snapshots, type Snapshot } from './snapshots.js';
 
-/** The largest `limit` that `LockService.list()` accepts. */
 const MAX_LISTED_LOCKS = 10_000;
 const PAGE_SIZE = 100;
 
-type Compare = (a: LockInspection, b: LockInspection) => number;
+type Compare = (a: HeldLock, b: HeldLock) => number;
 
 /** Oldest first; locks of unknown age come last. */
 const byAge: Compare = (a, b) => (b.age ?? -1) - (a.age ?? -1);
 const ORDERS = {
   age: byAge,
   remaining: (a, b) => (a.remaining ?? Number.MAX_VALUE) - (b.remaining ?? Number.MAX_VALUE),
-  waiters: (a, b) => waiting(b) - waiting(a) || byAge(a, b),
+  // Of two equal counts, one that is not exact may be larger.
+  waiters: (a, b) =>
+    b.waiting.calls - a.waiting.calls || Number(a.waiting.isExact) - Number(b.waiting.isExact) || byAge(a, b),
 } satisfies Record<string, Compare>;
 
 export type LockOrder = keyof typeof ORDERS;
@@ -51,27 +56,13 @@ export interface StateRequest {
   readonly page: number;
 }
 
-export type NamedHolder = Pick<ShownHolder, 'holder' | 'token'>;
-
-/** An operator's request to release a lock: the key as typed, and the holders that the page showed. */
-export interface ReleaseRequest {
-  readonly store: string;
-  readonly key: string;
-  /** Every holder of the key, because a forced release evicts them all. */
-  readonly holders: readonly NamedHolder[];
-}
-
-/** `free`: the key is not held. `changed`: it has a holder that the request does not name. */
-type ReleaseOutcome = 'released' | 'free' | 'changed';
-
 interface SearchResult extends Pick<LocksPage, 'more' | 'unlisted'> {
-  readonly found: readonly LockInspection[];
+  readonly found: readonly HeldLock[];
 }
 
-/** Collects what the page shows, and releases locks for operators. */
+/** Collects what the page shows. */
 @Injectable()
 export class InspectorService {
-  private readonly logger = new Logger('LockInspector');
   private readonly snapshots = new Snapshots();
 
   constructor(
@@ -83,49 +74,28 @@ export class InspectorService {
   ) {}
 
   /** The stores, with the default store first. */
-  get stores(): readonly StoreName[] {
+  get stores(): readonly ShownStore[] {
     const first = this.locks.runtime.defaults.store;
-    return this.locks.runtime.engine.stores.toSorted((a, b) => Number(b.name === first) - Number(a.name === first));
+    return this.locks.runtime.engine.stores
+      .map((store) => ({ ...store, notifiesHolders: this.backend(store.name).store.notifiesHolders ?? false }))
+      .sort((a, b) => Number(b.name === first) - Number(a.name === first));
   }
 
   async state(request: StateRequest): Promise<InspectorState> {
-    const [locks, leaders, jobs] = await Promise.all([
+    const parts = await Promise.all([
       unlessUnavailable(this.page(request)),
       unlessUnavailable(this.snapshots.get('leaders', () => this.leaders())),
       unlessUnavailable(this.snapshots.get('jobs', () => this.jobs())),
     ]);
+    const [{ value: locks }, { value: leaders }, { value: jobs }] = parts;
+    const age = performance.now() - Math.min(...parts.map(({ readAt }) => readAt));
     const { instance } = this.locks;
     const { stores } = this;
     const keys = this.settings.showKeys;
     const recent = this.events.recent();
     const moreLeaders = this.declared.moreElections;
     const moreJobs = this.history.isTruncated;
-    return { instance, keys, stores, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
-  }
-
-  /**
-   * Force-releases a lock, and logs that for auditing.
-   *
-   * @param by the operator, as named in the log
-   */
-  async release({ store, key, holders }: ReleaseRequest, by: string): Promise<ReleaseOutcome> {
-    const lock = await this.findLock(store, key);
-    if (lock === undefined) return 'free';
-    const held = lock.holders.map(shownHolder).map(describe);
-    // Holders in one process can have the same description, so each name counts once.
-    const named = holders.map(describe);
-    for (const holder of held) {
-      const index = named.indexOf(holder);
-      if (index < 0) return 'changed';
-      named.splice(index, 1);
-    }
-    // Logged first, because the release may succeed although its reply is lost.
-    this.logger.warn(
-      printable(
-        `${by} releases ${JSON.stringify(key)} (store "${store}", ${held.join('; ')}) at ${new Date().toISOString()}.`,
-      ),
-    );
-    return (await this.locks.forceRelease(key, { store })) ? 'released' : 'free';
+    return { instance, keys, stores, age, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
   }
 
   /** Discards cached results, so that the next `state()` reads from the stores. */
@@ -133,48 +103,46 @@ export class InspectorService {
     this.snapshots.clear();
   }
 
-  private async page({ store, prefix, order, page }: StateRequest): Promise<LocksPage> {
-    const name = JSON.stringify([store, prefix]);
-    const { description } = this.locks.runtime.backend({ store }, 'LockInspectorModule').store;
+  private async page({ store, prefix, order, page }: StateRequest): Promise<Snapshot<LocksPage>> {
+    const backend = this.backend(store);
     const search = (text: string) =>
-      this.settings.showKeys ? this.findByPrefix(store, text) : this.findByTemplate(store, text);
-    const { found, more, unlisted } = await this.snapshots.get(name, () =>
-      searchAsTyped(prefix, description, search, (result) => result.found.length === 0),
+      this.settings.showKeys ? this.findByPrefix(backend, text) : this.findByTemplate(backend, text);
+    const { value: result, readAt } = await this.snapshots.get(JSON.stringify([store, prefix]), () =>
+      searchAsTyped(prefix, backend.store.description, search, ({ found }) => found.length === 0),
     );
+    const { found, more, unlisted } = result;
     const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
-    const rows = found.toSorted(ORDERS[order]).slice(shown * PAGE_SIZE, (shown + 1) * PAGE_SIZE);
-    return {
-      rows: rows.map((lock) => lockRow(lock, this.nameOf(lock.key))),
-      page: shown,
-      pages,
-      total: found.length,
-      waiting: found.reduce((sum, lock) => sum + waiting(lock), 0),
-      more,
-      unlisted,
+    const rows = found
+      .toSorted(ORDERS[order])
+      .slice(shown * PAGE_SIZE, (shown + 1) * PAGE_SIZE)
+      .map((lock) => lockRow(store, lock, this.nameOf(lock.key)));
+    const waiting = {
+      calls: found.reduce((sum, lock) => sum + lock.waiting.calls, 0),
+      isExact: !more && found.every((lock) => lock.waiting.isExact),
     };
+    return { value: { rows, page: shown, pages, total: found.length, waiting, more, unlisted }, readAt };
   }
 
-  private async findByPrefix(store: string, prefix: string): Promise<SearchResult> {
-    try {
-      const found = await this.locks.list({ store, prefix: withoutWildcard(prefix), limit: MAX_LISTED_LOCKS });
-      return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
-    } catch (error) {
-      if (!isLockError(error, LockErrorCode.Options)) throw error;
-      return { ...(await this.findByKey(store, prefix)), unlisted: true };
-    }
+  private async findByPrefix(backend: Backend, prefix: string): Promise<SearchResult> {
+    if (backend.store.list === undefined) return { ...(await this.findByKey(backend, prefix)), unlisted: true };
+    const request = { prefix: withoutWildcard(prefix), exclude: CLAIM_PREFIX, limit: MAX_LISTED_LOCKS };
+    const found = (await this.locks.runtime.engine.list(backend, request)).map((lock) =>
+      this.withWaiting(backend, lock),
+    );
+    return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
   }
 
   /**
    * Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a
    * time.
    */
-  private async findByTemplate(store: string, typed: string): Promise<SearchResult> {
+  private async findByTemplate(backend: Backend, typed: string): Promise<SearchResult> {
     const { templates } = this.declared;
     const search = withoutWildcard(typed);
-    if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(store, typed);
+    if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(backend, typed);
     const [fixed = ''] = search.split('<');
-    const result = await this.findByPrefix(store, fixed);
+    const result = await this.findByPrefix(backend, fixed);
     // A store may list in key order, which would place a hidden key between known ones.
     const found = result.found
       .filter(({ key }) => search === '' || key === typed || templates.of(key)?.startsWith(search))
@@ -184,23 +152,22 @@ export class InspectorService {
     return { ...result, found };
   }
 
-  private async findByKey(store: string, key: string): Promise<SearchResult> {
-    const lock = await this.findLock(store, key);
-    return { found: lock === undefined ? [] : [lock], more: false, unlisted: false };
+  private async findByKey(backend: Backend, key: string): Promise<SearchResult> {
+    const lock = isKey(key) ? await this.locks.runtime.engine.inspect(backend, key) : undefined;
+    const found = lock === undefined ? [] : [this.withWaiting(backend, { ...lock, key: canonicalKey(key) })];
+    return { found, more: false, unlisted: false };
   }
 
-  /** Inspects a key that an operator typed. An invalid key, such as a template copied from the page, is not held. */
-  private async findLock(store: string, key: string): Promise<LockInspection | undefined> {
-    try {
-      return await this.locks.inspect(key, { store });
-    } catch (error) {
-      if (isLockError(error, LockErrorCode.Key)) return undefined;
-      throw error;
-    }
+  private withWaiting(backend: Backend, lock: ListedKey): HeldLock {
+    return { ...lock, waiting: this.locks.runtime.engine.waitingCalls(backend, lock) };
+  }
+
+  private backend(store: string | undefined): Backend {
+    return this.locks.runtime.backend(store === undefined ? undefined : { store }, 'LockInspectorModule');
   }
 
   private nameOf(key: string): ShownName {
-    if (this.settings.showKeys) return { name: key, shows: 'key' };
+    if (this.settings.showKeys) return { name: typeable(key), shows: 'key' };
     const template = this.declared.templates.of(key);
     return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
   }
@@ -216,7 +183,7 @@ export class InspectorService {
   private jobs(): Promise<ShownJob[]> {
     const { runtime } = this.locks;
     const jobs = this.history.list().map(async ({ key, store, job, timetable, lastTick, nextTick }) => {
-      const backend = runtime.backend(store === undefined ? undefined : { store }, 'LockInspectorModule');
+      const backend = this.backend(store);
       const claimed = lastTick === undefined ? [] : [lastTick.time];
       const progress = await progressOf(runtime, { key, backend, options: job, timetable, claimed });
       const locked = job?.withoutOverlapping === undefined ? progress && runKey(key) : key;
@@ -232,54 +199,16 @@ export class InspectorService {
   }
 
   private async holder(key: string, store?: string): Promise<ShownHolder | null> {
-    const lock = await this.locks.inspect(key, store === undefined ? undefined : { store });
+    const lock = await this.locks.runtime.engine.inspect(this.backend(store), key);
     return lock === undefined ? null : shownHolder(lock);
   }
 }
 
-const waiting = ({ waiters, localWaiters }: LockInspection): number => waiters ?? localWaiters;
-
-async function unlessUnavailable<T>(request: Promise<T>): Promise<T | Unavailable> {
+async function unlessUnavailable<T>(request: Promise<Snapshot<T>>): Promise<Snapshot<T | Unavailable>> {
   try {
     return await request;
   } catch (error) {
-    if (isLockError(error, LockErrorCode.Unavailable)) return { unavailable: codeOf(error) ?? 'no response' };
-    throw error;
-  }
-}
-
-const describe = ({ holder, token }: NamedHolder): string => `holder ${holder ?? 'unknown'}, token ${token ?? 'none'}`;
-
-interface Snapshot {
-  readonly value: Promise<unknown>;
-  /** The expiry time on the `performance.now()` clock; `Infinity` while loading. */
-  until: number;
-}
-
-/**
- * Caches each store result for one second, or five times as long as it took to load if that is longer. This bounds the
- * load on the stores, however many people have the page open.
- */
-class Snapshots {
-  readonly #cache = new Map<string, Snapshot>();
-
-  get<T>(name: string, load: () => Promise<T>): Promise<T> {
-    const now = performance.now();
-    for (const [other, { until }] of this.#cache) if (until <= now) this.#cache.delete(other);
-    const cached = this.#cache.get(name);
-    if (cached !== undefined) return cached.value as Promise<T>;
-    const value = load();
-    const snapshot: Snapshot = { value, until: Infinity };
-    this.#cache.set(name, snapshot);
-    const ended = (): void => {
-      const end = performance.now();
-      snapshot.until = end + Math.max(1_000, 5 * (end - now));
-    };
-    value.then(ended, ended);
-    return value;
-  }
-
-  clear(): void {
-    this.#cache.clear();
+    if (!isLockError(error, LockErrorCode.Unavailable)) throw error;
+    return { value: { unavailable: codeOf(error) ?? 'no response' }, readAt: performance.now() };
   }
 }

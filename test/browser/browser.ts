@@ -1,7 +1,7 @@
 import { AxeBuilder } from '@axe-core/playwright';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core';
+import { chromium, type Browser, type BrowserContextOptions, type Locator, type Page } from 'playwright-core';
 import UPNG from 'upng-js';
 import { binary, findChromium } from '../../tools/servers/binaries.mjs';
 
@@ -62,6 +62,21 @@ export async function barriersOf(page: Page): Promise<string[]> {
   );
   if (scrollWidth > clientWidth) found.push(`the page is ${scrollWidth} wide, its window ${clientWidth}`);
   return found;
+}
+
+/** The name of the focused element, or `'BODY'` if the focus was lost. */
+export function focusOf(page: Page): Promise<string> {
+  return page.evaluate<string>(`((element) => element === document.body ? 'BODY' :
+    element.ariaLabel ?? element.labels?.[0]?.firstChild.textContent.trim() ?? element.textContent)(document.activeElement)`);
+}
+
+/** Whether all of an element is within the window, and not covered by another. */
+export function isInView(locator: Locator): Promise<boolean> {
+  return locator.evaluate((element) => {
+    const { left, top, right, bottom } = element.getBoundingClientRect();
+    const at = (x: number, y: number) => element.contains(element.ownerDocument.elementFromPoint(x, y));
+    return at((left + right) / 2, top + 2) && at((left + right) / 2, bottom - 2);
+  });
 }
 
 /**

@@ -38,6 +38,11 @@ export class Shop {
   async settle(): Promise<void> {}
 }
 
+interface Extras extends Pick<ModuleMetadata, 'imports' | 'providers'> {
+  /** Stores besides the default one. */
+  readonly stores?: Record<string, LockStore>;
+}
+
 /** An application with an inspector, and other instances of it, which share its locks. */
 export class InspectedApp {
   private constructor(
@@ -50,11 +55,11 @@ export class InspectedApp {
     adapter: AbstractHttpAdapter,
     store: LockStore,
     options: LockInspectorOptions = {},
-    { imports = [], providers = [] }: Pick<ModuleMetadata, 'imports' | 'providers'> = {},
+    { imports = [], providers = [], stores = {} }: Extras = {},
   ): Promise<InspectedApp> {
     @Module({
       imports: [
-        LockModule.forRoot({ store, instance: 'shop-1', shutdownTimeout: 0 }),
+        LockModule.forRoot({ stores: { default: store, ...stores }, instance: 'shop-1', shutdownTimeout: 0 }),
         LockInspectorModule.forRoot({ ...options, guard: { canActivate: () => true } }),
         ...imports,
       ],

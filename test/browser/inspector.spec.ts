@@ -6,7 +6,7 @@ import type { Page } from 'playwright-core';
 import { runKey } from '../../lib/core/jobs/cursor.js';
 import { LockService, OnOneInstance, type Lock } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
-import { barriersOf, TestBrowser } from './browser.js';
+import { barriersOf, focusOf, TestBrowser } from './browser.js';
 import { InspectedApp, Shop } from './inspected-app.js';
 
 jest.setTimeout(120_000);
@@ -81,7 +81,7 @@ describe.each([
     const page = await browser.open(inspected.url);
     await rowOf(page, 'account:7').waitFor();
     expect(await page.locator('#rows tr').count()).toBe((await locks.list()).length);
-    expect(await rowOf(page, 'account:7').innerText()).toMatch(/shop-2\s.*\s2\sexclusive/s);
+    expect(await rowOf(page, 'account:7').innerText()).toMatch(/shop-2\s.*\sat least 2 calls\sexclusive/s);
     expect(await rowOf(page, 'report').innerText()).toMatch(/2 of 3 permits/);
     expect(await page.locator('#leaders').innerText()).toMatch(/price-feed\s+shop-1/);
     expect(await page.locator('#jobs').innerText()).toMatch(
@@ -131,15 +131,21 @@ describe.each([
     expect(await linesOf(page, 'reminders', /interrupted/)).not.toContain('runs now on shop-1');
   });
 
-  it('gives the waiting processes and the waiting calls of this instance their units', async () => {
+  it('counts waiting calls, and shows no zero for what it cannot see', async () => {
     await start(true);
-    held.push(await inspected.instance('shop-2').acquire('account:7'));
+    const holder = inspected.instance('shop-2');
+    held.push(await holder.acquire('account:7'), await holder.acquire('order:1'));
     for (const each of [inspected.instance('shop-3'), locks, locks, locks])
       void each.acquire('account:7', { wait: Infinity }).catch(() => undefined);
+    void holder.acquire('order:1', { wait: Infinity }).catch(() => undefined);
     for (const options of [undefined, PHONE]) {
       const page = await browser.open(inspected.url, options);
-      expect(await rowOf(page, 'account:7').innerText()).toMatch(/2 processes,\s3 calls here/);
+      const waiting = (key: string) => rowOf(page, key).locator('[data-label=Waiting]').innerText();
+      expect([await waiting('account:7'), await waiting('order:1')]).toEqual(['at least 4 calls', 'unknown']);
+      await page.getByText('3 locks, at least 4 calls waiting').waitFor();
       expect(await barriersOf(page)).toEqual([]);
+      await page.getByRole('searchbox').fill('order:');
+      await page.getByText('1 lock, waiting calls unknown').waitFor();
     }
   });
 
@@ -161,6 +167,7 @@ describe.each([
     await page.getByText('was released').waitFor();
     await rowOf(page, 'order:<orderId>').waitFor({ state: 'detached' });
     expect(await locks.inspect('order:jane.doe')).toBeUndefined();
+    expect(await focusOf(page)).toBe('Held locks');
     await lock.release();
   });
 
@@ -185,8 +192,11 @@ describe.each([
     expect(await page.locator('#rows tr').count()).toBe(100);
     await page.getByRole('button', { name: 'Next' }).click();
     await page.getByText('101 to 200 of 10,000').waitFor();
+    await page.getByRole('button', { name: 'Previous' }).press('Enter');
+    await page.getByText(/^1 to 100 of 10,000/).waitFor();
+    expect(await focusOf(page)).toBe('Next');
     await page.getByRole('searchbox').fill('order:777');
-    await page.getByText('11 locks, 0 waiting').waitFor();
+    await page.getByText('11 locks, 0 calls waiting').waitFor();
     expect(await barriersOf(page)).toEqual([]);
   });
 });

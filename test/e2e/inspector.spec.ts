@@ -34,6 +34,8 @@ import type { InspectorState, LocksPage } from '../../lib/inspector/inspector-st
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../lib/testing/index.js';
 import { http1Platforms } from '../support/nest/platforms.js';
+import { take } from '../support/stores/requests.js';
+import { elapse } from '../support/time.js';
 
 /** A value that makes a key private. */
 const SECRET = 'jane.doe';
@@ -219,7 +221,7 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     const shown = JSON.parse(text);
     expect([shown.instance, shown.locks.total]).toEqual(['shop-1', 4]);
     const row = shown.locks.rows.find(({ name }: { name: string }) => name === 'order:<id>');
-    expect(row).toMatchObject({ shows: 'template', holder: 'shop-1', mode: 'exclusive', limit: 1, waiters: 0 });
+    expect(row).toMatchObject({ shows: 'template', holder: 'shop-1', mode: 'exclusive', limit: 1 });
     expect([row.age, row.remaining]).toEqual([expect.any(Number), expect.any(Number)]);
     expect(row.token).toMatch(/^\d+$/);
     expect(shown.locks.rows.filter(({ shows }: { shows: string }) => shows === 'hash')).toHaveLength(1);
@@ -255,9 +257,9 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     const lock = await locks.acquire(KEY);
     await using _other = await locks.acquire('order:other');
     const { rows } = (await state()).locks;
-    const { holder, token } = rows.find((row) => row.token === String(lock.fencingToken))!;
+    const { acquisitions } = rows.find((row) => row.token === String(lock.fencingToken))!;
     const release = async (key: string, headers: Record<string, string> = { origin }) =>
-      (await post('release', { store: 'default', key, holders: [{ holder, token }] }, headers)).status;
+      (await post('release', { store: 'default', key, acquisitions }, headers)).status;
     expect(await release('order:nobody')).toBe(404);
     expect(await release('order:<id>')).toBe(404);
     expect(await release('order:other')).toBe(409);
@@ -279,9 +281,9 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
   it('accepts a release only from its own origin, and only as JSON', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     await locks.acquire(KEY);
-    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
+    const { acquisitions } = (await state({ prefix: KEY })).locks.rows[0]!;
     const release = async (headers: Record<string, string>) =>
-      (await post('release', { store: 'default', key: KEY, holders }, headers)).status;
+      (await post('release', { store: 'default', key: KEY, acquisitions }, headers)).status;
     for (const other of ['null', 'http://127.0.0.1:1', origin.replace('//', '//evil.example/')])
       expect(await release({ origin: other })).toBe(403);
     for (const site of ['cross-site', 'none']) expect(await release({ origin, 'sec-fetch-site': site })).toBe(403);
@@ -290,13 +292,98 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect(await release({ 'sec-fetch-site': 'same-origin' })).toBe(200);
   });
 
-  it('logs a release whose reply is lost', async () => {
+  /** Selects the row of a key, and returns the function that confirms its release. */
+  async function select(key: string) {
+    const { acquisitions } = (await state({ prefix: key })).locks.rows[0]!;
+    return async (changes = {}) => {
+      const response = await post('release', { store: 'default', key, acquisitions, ...changes }, { origin });
+      return [response.status, ((await response.json()) as { outcome: string }).outcome];
+    };
+  }
+
+  it('says what is known of a release that has failed, and logs one that was sent', async () => {
     await start(LockInspectorModule.forRoot(guarded));
     await locks.acquire(KEY);
-    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
-    store.forceRelease = () => Promise.reject(new Error('no reply'));
-    expect((await post('release', { store: 'default', key: KEY, holders }, { origin })).status).toBe(503);
+    const release = await select(KEY);
+    const down = () => Promise.reject(new Error('no reply'));
+    const forceRelease = store.forceRelease.bind(store);
+
+    jest.spyOn(store, 'inspect').mockImplementationOnce(down);
+    expect(await release()).toEqual([503, 'unsent']);
+    expect(log.join()).not.toContain('releases');
+
+    store.forceRelease = down;
+    expect(await release()).toEqual([504, 'unknown']);
     expect(log).toContainEqual(expect.stringContaining(`releases "${KEY}"`));
+
+    store.forceRelease = (...args) => forceRelease(...args).then(down);
+    expect(await release()).toEqual([200, 'ended']);
+  });
+
+  it('does not release the same key and owner in another store', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    const second = locks.runtime.backend({ store: 'second' }, 'test').store;
+    for (const each of [store, second]) await take(each, KEY, { owner: 'a'.repeat(32) });
+    expect(await (await select(KEY))({ store: 'second' })).toEqual([409, 'other']);
+  });
+
+  it('releases a key that the store lists only in part', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    const key = `order:${'x'.repeat(2_000)}`;
+    await locks.acquire(key);
+    store.list = async () => [{ ...(await store.inspect(key)), key: key.slice(0, 1_000) }];
+    expect(await (await select('order:<id>'))({ key })).toEqual([200, 'released']);
+  });
+
+  it.each([
+    ['order:7 ', 'order:7 '],
+    ['order:7', ' order:7 '],
+    ['order:a\nb', '"order:a\\nb"'],
+    ['order:a\nb', 'order:a\\u000ab'],
+    ['order:a\\nb', 'order:a\\nb'],
+    ['order:7', '{lock::order:7}'],
+  ])('releases the hidden key %j, typed as %j', async (key, typed) => {
+    await start(LockInspectorModule.forRoot(guarded));
+    for (const each of new Set(['order:7', 'order:7 ', 'order:a\nb', key])) await locks.acquire(each);
+    expect(await (await select(key))({ key: typed })).toEqual([200, 'released']);
+    expect(await locks.inspect(key)).toBeUndefined();
+    expect(log.filter((line) => line.includes('releases'))).toHaveLength(1);
+  });
+
+  it('counts waiting calls, says when there may be more, and sorts by them', async () => {
+    await start(LockInspectorModule.forRoot({ ...guarded, showKeys: true }));
+    const [holder, other] = [fakeLockService({ store }), fakeLockService({ store })];
+    const wait = (key: string, ...callers: LockService[]) => {
+      for (const each of callers) void each.acquire(key, { wait: Infinity }).catch(() => undefined);
+    };
+    const held = [await locks.acquire('k:none'), await locks.acquire('k:here')];
+    for (const key of ['k:unseen', 'k:elsewhere', 'k:both']) held.push(await holder.acquire(key));
+    wait('k:here', locks, locks);
+    wait('k:unseen', holder, holder, holder);
+    wait('k:elsewhere', other, other, other);
+    wait('k:both', other, locks, locks, locks);
+    const { rows, waiting } = (await state({ prefix: 'k:', order: 'waiters' })).locks;
+    expect(rows.map((row) => [row.name, row.waiting.calls, row.waiting.isExact])).toEqual([
+      ['k:both', 4, false],
+      ['k:here', 2, true],
+      ['k:elsewhere', 1, false],
+      ['k:unseen', 0, false],
+      ['k:none', 0, true],
+    ]);
+    expect(waiting).toEqual({ calls: 7, isExact: false });
+    expect(held.filter((lock) => !lock.held)).toEqual([]);
+  });
+
+  it('gives the age of a cached listing, and does not cache a timeout for longer than a second', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    store.list = () => elapse(400).then(() => []);
+    await state();
+    expect((await state()).age).toBeGreaterThanOrEqual(390);
+    store.list = () => elapse(400).then(() => Promise.reject(new Error('timed out')));
+    expect((await state({ prefix: 'order:' })).locks).toEqual({ unavailable: 'no response' });
+    store.list = async () => [];
+    await elapse(1_050);
+    expect((await state({ prefix: 'order:' })).locks.total).toBe(0);
   });
 
   it('shows and releases the locks of the chosen store only', async () => {
@@ -306,7 +393,7 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect((await state({ prefix: KEY })).locks.rows).toMatchObject([{ mode: 'exclusive' }]);
     const { rows } = (await state({ store: 'second', prefix: KEY })).locks;
     expect(rows).toMatchObject([{ mode: 'permits' }]);
-    await post('release', { store: 'second', key: KEY, holders: rows[0]!.holders }, { origin });
+    await post('release', { store: 'second', key: KEY, acquisitions: rows[0]!.acquisitions }, { origin });
     expect(await locks.inspect(KEY)).toBeDefined();
     expect(await locks.inspect(KEY, { store: 'second' })).toBeUndefined();
   });
@@ -367,9 +454,9 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     await start(LockInspectorModule.forRoot(guarded));
     for (const instance of ['a', 'a', 'b\nforged'])
       await fakeLockService({ store, instance }).acquire(KEY, { permits: 3 });
-    const all = (await state({ prefix: KEY })).locks.rows[0]!.holders;
-    const release = async (holders: unknown) =>
-      (await post('release', { store: 'default', key: KEY, holders }, { origin })).status;
+    const all = (await state({ prefix: KEY })).locks.rows[0]!.acquisitions!;
+    const release = async (acquisitions: unknown) =>
+      (await post('release', { store: 'default', key: KEY, acquisitions }, { origin })).status;
     expect(await release(all.slice(0, 1))).toBe(409);
     expect(await release(all.slice(1))).toBe(409);
     expect((await locks.inspect(KEY))?.holders).toHaveLength(3);
@@ -377,12 +464,11 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect(log).toContainEqual(expect.stringMatching(/holder a, .*holder a, .*holder b\\u000aforged/));
   });
 
-  it('counts holders that a store without fencing tokens cannot tell apart', async () => {
+  it('releases nothing if the store does not tell one holder from the next', async () => {
     await start(LockInspectorModule.forRoot(guarded));
-    const holders = ['first', 'second'].map((owner) => ({ owner, label: 'a' }));
-    store.inspect = async () => ({ ...holders[0]!, limit: 2, holders });
-    const named = [{ holder: 'a', token: null }];
-    expect((await post('release', { store: 'default', key: KEY, holders: named }, { origin })).status).toBe(409);
+    store.inspect = async () => ({ label: 'a' });
+    expect((await state({ prefix: KEY })).locks.rows).toMatchObject([{ acquisitions: null }]);
+    expect((await post('release', { store: 'default', key: KEY, acquisitions: [] }, { origin })).status).toBe(409);
   });
 
   it('copies nothing of the request path into the page', async () => {
@@ -401,8 +487,8 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
   it('works with bodyParser: false', async () => {
     await start(LockInspectorModule.forRoot(guarded), undefined, false);
     await locks.acquire(KEY);
-    const { holders } = (await state({ prefix: KEY })).locks.rows[0]!;
-    expect((await post('release', { store: 'default', key: KEY, holders }, { origin })).status).toBe(200);
+    const { acquisitions } = (await state({ prefix: KEY })).locks.rows[0]!;
+    expect((await post('release', { store: 'default', key: KEY, acquisitions }, { origin })).status).toBe(200);
     expect((await post('state', {}, { 'content-type': 'text/plain' })).status).toBe(400);
   });
 

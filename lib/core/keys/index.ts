@@ -20,4 +20,4 @@ export {
 } from './lock-key.js';
 export { keepParameters } from './parameters.js';
 export { NameTemplate } from './template.js';
-export { isPattern, searchAsTyped, withoutNamespace, withoutWildcard } from './typed-key.js';
+export { isPattern, searchAsTyped, typeable, unescaped, withoutNamespace, withoutWildcard } from './typed-key.js';

@@ -1,4 +1,5 @@
 // Reads a key or a prefix as an operator types it. Any text can be a key, so the text itself is always looked up too.
+import { parseJson } from '../../utils/parse-json.js';
 
 /** `*` of a shell or of Redis, `%` of SQL, or `.*` of a regular expression. */
 const FINAL_WILDCARD = /(?:\.[*+]\$?|\*\*?|%)$/;
@@ -8,6 +9,22 @@ const PATTERN = /\*|%(?![\da-f]{2})|^\^|\.\+|\\[dw]|\?(?=:|$)|\[\^?\w-\w|<\w[\w.
 const REDIS_NAME = /^"?\{[^{}]+?::(.*?)(?:\}(?::queue|:holders)?)?"?$/s;
 /** The start of an ID. The engine converts only a whole one to lower case. */
 const FINAL_DIGITS = /(?<![\dA-Za-z%-])[\dA-F-]+$/;
+
+/** What a reader cannot see or count. A single space between other characters is neither. */
+const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|(?<= ) /gu;
+
+/** Returns a key in a form that can be typed as it is seen: unchanged if possible, otherwise as a JSON string. */
+export function typeable(key: string): string {
+  if (key.search(INVISIBLE) < 0 && !/^[ "]| $/.test(key)) return key;
+  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return JSON.stringify(key).replace(INVISIBLE, (character) => character.split('').map(escape).join(''));
+}
+
+/** Reverses {@link typeable}, and the escapes of a log line. The quotes are optional. */
+export function unescaped(typed: string): string {
+  const key = parseJson(typed.startsWith('"') ? typed : `"${typed}"`);
+  return typeof key === 'string' && key.isWellFormed() ? key : typed;
+}
 
 export const isPattern = (typed: string): boolean => PATTERN.test(typed);
 
@@ -38,6 +55,7 @@ export async function searchAsTyped<Result>(
   const key = withoutNamespace(typed, description);
   const lowerCase = withoutWildcard(key).replace(FINAL_DIGITS, (digits) => digits.toLowerCase());
   let result = await search(typed);
+  if (isEmpty(result) && unescaped(typed) !== typed) result = await search(unescaped(typed));
   if (isEmpty(result) && key !== typed) result = await search(key);
   if (isEmpty(result) && lowerCase !== withoutWildcard(key)) result = await search(lowerCase);
   return result;

@@ -25,7 +25,10 @@ export interface LockInspection extends LockHolder {
   readonly key: string;
   /** The name of the store in the module. */
   readonly store: string;
-  /** The number of processes that are queued for the key in the store, if the store reports it. */
+  /**
+   * The number of requests in the store's queue, if the store reports it. A process has one for all of its exclusive
+   * calls, and none while it holds the key itself.
+   */
   readonly waiters: number | undefined;
   /** The number of callers in this process that are waiting for the key. */
   readonly localWaiters: number;
@@ -87,6 +90,6 @@ function toInspection(engine: LockEngine, backend: Backend, key: string, found: 
   };
 }
 
-function toHolder({ label, age, remaining, fence }: StoreHolder): LockHolder {
+export function toHolder({ label, age, remaining, fence }: StoreHolder): LockHolder {
   return { holder: label, age, remaining, fencingToken: fence === undefined ? undefined : fencingToken(fence, 0) };
 }

@@ -29,3 +29,17 @@ export function showAll(parent, items, { idOf, create, update }) {
     if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
   });
 }
+
+/**
+ * Changes the page without dropping the keyboard focus to its body.
+ *
+ * @param fallbackOf returns the element to focus instead of one that the change has removed, hidden or disabled
+ */
+export function keepingFocus(change, fallbackOf) {
+  const focused = document.activeElement;
+  change();
+  if (focused === document.body) return;
+  (isUsable(focused) ? focused : fallbackOf(focused))?.focus({ preventScroll: true });
+}
+
+export const isUsable = (control) => control.checkVisibility() && !control.disabled;

@@ -1,7 +1,9 @@
-import { byId, make, write } from './dom.js';
-import { showLocks } from './locks.js';
+import { byId, keepingFocus, make, write } from './dom.js';
+import { clearLocks, markStale, showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
+import { send } from './request.js';
 import { showJobs, showLeaders, showRecent } from './side.js';
+import { duration } from './words.js';
 
 const MIN_REFRESH_INTERVAL_MS = 2_000;
 
@@ -10,60 +12,75 @@ const pause = byId('pause');
 const query = { order: 'age', page: 0 };
 let timer;
 let latest = 0;
+/** The request that the rows belong to, and the time at which the store was read. */
+let shown;
+/** Why the last refresh has failed, if it has. */
+let problem;
 
-const send = (path, body) =>
-  fetch(new URL(path, import.meta.url), {
-    method: 'POST',
-    headers: { 'Content-Type': 'application/json' },
-    body: JSON.stringify(body),
-    // A paused instance never responds, and the next request may reach another one.
-    signal: AbortSignal.timeout(10_000),
-  });
+const isPaused = () => pause.ariaPressed === 'true';
+const change = (render) => keepingFocus(render, fallbackOf);
+const fallbackOf = (control) => control.closest('nav:not([hidden])')?.querySelector(':enabled') ?? byId('held-title');
 
-const dialog = new ReleaseDialog(send, (key) => {
-  write(byId('news'), `${key} was released.`);
+const dialog = new ReleaseDialog((news) => {
+  write(byId('news'), news ?? '');
   void refresh();
 });
 
-async function refresh() {
-  clearTimeout(timer);
-  latest += 1;
-  const number = latest;
-  const since = performance.now();
+function currentRequest() {
   const { store, prefix } = find.elements;
-  const problem = await load({ ...query, prefix: prefix.value, ...(store.value && { store: store.value }) }, number);
-  // A newer request has superseded this one.
+  return { ...query, prefix: prefix.value, ...(store.value && { store: store.value }) };
+}
+
+/** Cancels the next refresh, and discards the response to one in flight. */
+function cancelRefresh() {
+  clearTimeout(timer);
+  return (latest += 1);
+}
+
+async function refresh() {
+  const number = cancelRefresh();
+  const since = performance.now();
+  const request = currentRequest();
+  const response = await send('state', request);
   if (number !== latest) return;
-  byId('problem').hidden = problem === undefined;
-  write(byId('problem'), problem ?? '');
-  document.body.classList.toggle('stale', problem !== undefined);
-  // Refresh less often when responses are slow, to limit the load on the application.
-  const wait = Math.max(MIN_REFRESH_INTERVAL_MS, 5 * (performance.now() - since));
-  if (pause.ariaPressed === 'false' && !document.hidden) timer = setTimeout(refresh, wait);
+  change(() => show(response, request));
+  // Slow responses lower the rate, to limit the load. A timeout must not delay the news that the outage has ended.
+  const wait = Math.max(MIN_REFRESH_INTERVAL_MS, problem === undefined ? 5 * (performance.now() - since) : 0);
+  if (!isPaused() && !document.hidden) timer = setTimeout(refresh, wait);
 }
 
-/** Loads and renders the state. Returns an error message if that fails. */
-async function load(request, number) {
-  try {
-    const response = await send('state', request);
-    if (!response.ok) return `The request failed (status ${response.status}). Sign in again and reload the page.`;
-    const state = await response.json();
-    if (number === latest) show(state, request);
-    const { unavailable } = state.locks;
-    return unavailable && `The store is not responding (${unavailable}). Retrying.`;
-  } catch {
-    return 'The application is not responding. Retrying.';
+function show({ body: state, problem: failure }, request) {
+  if (state?.locks) showSide(state);
+  if (state?.locks?.rows) {
+    problem = undefined;
+    query.page = state.locks.page;
+    const store = state.stores.find(({ name }) => name === find.elements.store.value);
+    showLocks(state, request.prefix, (lock) => dialog.open(lock, store));
+    shown = { request: JSON.stringify(currentRequest()), readAt: Date.now() - state.age };
+  } else {
+    problem = state?.locks ? `The store is not responding (${state.locks.unavailable}).` : failure;
+    if (shown?.request === JSON.stringify(request)) markStale();
+    else clear();
   }
+  showStatus();
 }
 
-function show(state, { prefix }) {
+function clear() {
+  shown = undefined;
+  clearLocks();
+}
+
+function showStatus() {
+  byId('problem').hidden = problem === undefined;
+  write(byId('problem'), problem === undefined ? '' : `${problem} ${isPaused() ? 'Unpause to retry.' : 'Retrying.'}`);
+  const age = shown && Date.now() - shown.readAt;
+  const read = shown ? `Locks as of ${age < 1_000 ? 'now' : `${duration(age)} ago`}.` : 'No locks have been read yet.';
+  write(byId('age'), isPaused() ? `Paused. ${read}` : read);
+}
+
+function showSide(state) {
   showStores(state.stores);
   write(byId('instance'), `Served by ${state.instance}`);
-  const store = find.elements.store.value;
-  if (state.locks.rows) {
-    query.page = state.locks.page;
-    showLocks(state, prefix, (lock) => dialog.open({ ...lock, store }));
-  }
   showRecent(state);
   showLeaders(state.leaders);
   byId('more-leaders').hidden = !state.moreLeaders;
@@ -87,10 +104,16 @@ function markOrder() {
 }
 
 find.addEventListener('submit', (event) => event.preventDefault());
-find.addEventListener('input', () => {
+find.addEventListener('input', ({ target }) => {
   query.page = 0;
-  clearTimeout(timer);
+  cancelRefresh();
   timer = setTimeout(refresh, 200);
+  if (target !== find.elements.store) return;
+  // Nothing on the page is about the new store, which may take long to respond.
+  problem = undefined;
+  write(byId('news'), '');
+  clear();
+  showStatus();
 });
 for (const button of document.querySelectorAll('[data-order]')) {
   button.addEventListener('click', () => {
@@ -101,15 +124,19 @@ for (const button of document.querySelectorAll('[data-order]')) {
 }
 for (const button of document.querySelectorAll('[data-step]')) {
   button.addEventListener('click', () => {
-    query.page += Number(button.dataset.step);
+    query.page = Math.max(0, query.page + Number(button.dataset.step));
     void refresh();
   });
 }
 pause.addEventListener('click', () => {
-  pause.ariaPressed = String(pause.ariaPressed === 'false');
-  void refresh();
+  pause.ariaPressed = String(!isPaused());
+  showStatus();
+  // A search that has no result yet is still completed.
+  if (isPaused() && shown?.request === JSON.stringify(currentRequest())) cancelRefresh();
+  else void refresh();
 });
-document.addEventListener('visibilitychange', () => document.hidden || refresh());
+document.addEventListener('visibilitychange', () => document.hidden || isPaused() || refresh());
+setInterval(showStatus, 1_000);
 
 markOrder();
 void refresh();

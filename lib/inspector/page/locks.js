@@ -15,32 +15,36 @@ const COLUMNS = [
 
 /** @param onRelease called with the lock whose button was pressed */
 export function showLocks({ locks, keys }, search, onRelease) {
+  byId('held').classList.remove('stale');
   showAll(byId('rows'), locks.rows, {
     idOf: ({ id }) => id,
     create: () => {
       const cells = COLUMNS.map(([name, label]) => make('td', { class: name, role: 'cell', 'data-label': label }));
       const row = make('tr', { role: 'row' }, ...cells);
       const button = make('button', { type: 'button' }, 'Release…');
-      button.addEventListener('click', () => onRelease(row.lock, button));
+      button.addEventListener('click', () => row.release());
       cells.at(-1).append(button);
       return row;
     },
     update: (row, lock) => {
-      row.lock = lock;
+      row.release = () => onRelease(lock);
       const [key, holder, age, remaining, waiting, mode, token, action] = row.cells;
       write(key, lock.shows === 'hash' ? `hidden ${lock.name}` : lock.name);
       key.classList.toggle('hidden-key', lock.shows === 'hash');
       write(holder, holdersOf(lock));
       write(age, duration(lock.age));
       write(remaining, duration(lock.remaining));
-      write(waiting, waitingFor(lock));
-      waiting.classList.toggle('some', (lock.waiters ?? lock.localWaiters) > 0);
+      write(waiting, callsOf(lock.waiting));
+      waiting.classList.toggle('some', lock.waiting.calls > 0);
       write(mode, modeOf(lock));
       write(token, lock.token ?? '–');
+      action.firstChild.disabled = false;
+      action.firstChild.hidden = lock.acquisitions === null;
       action.firstChild.setAttribute('aria-label', `Release ${key.textContent}, held by ${holdersOf(lock)}`);
     },
   });
-  showSum(locks);
+  write(byId('sum'), locks.unlisted && locks.total === 0 ? '' : sumOf(locks));
+  byId('waiting-about').hidden = locks.waiting.isExact;
   showPages(locks);
   const empty = byId('empty');
   empty.hidden = locks.total > 0;
@@ -49,25 +53,38 @@ export function showLocks({ locks, keys }, search, onRelease) {
   write(byId('prefix-label'), keys ? keyLabel : 'Template or whole key');
 }
 
+/** Marks the rows as what was last known. */
+export function markStale() {
+  byId('held').classList.add('stale');
+  for (const button of byId('rows').querySelectorAll('button')) button.disabled = true;
+  byId('empty').hidden = true;
+}
+
+export function clearLocks() {
+  byId('rows').replaceChildren();
+  write(byId('sum'), '');
+  for (const id of ['empty', 'pages', 'waiting-about']) byId(id).hidden = true;
+}
+
 function holdersOf({ holders }) {
   const names = holders.map(({ holder }) => holder ?? 'unknown');
   const more = names.length - MAX_SHOWN_HOLDERS;
   return [...names.slice(0, MAX_SHOWN_HOLDERS), ...(more > 0 ? [`and ${number(more)} more`] : [])].join('\n');
 }
 
-/** The store counts one waiter per process, however many of its callers are waiting. */
-function waitingFor({ waiters, localWaiters }) {
-  const here = `${count(localWaiters, 'call')} here`;
-  if (waiters === null) return localWaiters > 0 ? here : '–';
-  return localWaiters > waiters ? `${count(waiters, 'process', 'processes')}, ${here}` : number(waiters);
+function callsOf({ calls, isExact }) {
+  if (isExact) return count(calls, 'call');
+  return calls === 0 ? 'unknown' : `at least ${count(calls, 'call')}`;
 }
 
 function modeOf({ mode, limit, holders }) {
   return mode === 'permits' ? `${holders.length} of ${limit} permits` : mode;
 }
 
-function showSum({ total, more, waiting }) {
-  write(byId('sum'), `${more ? 'at least ' : ''}${count(total, 'lock')}, ${number(waiting)} waiting`);
+function sumOf({ total, more, waiting }) {
+  const locks = `${more ? 'at least ' : ''}${count(total, 'lock')}`;
+  if (total === 0) return locks;
+  return `${locks}, ${waiting.isExact || waiting.calls > 0 ? `${callsOf(waiting)} waiting` : 'waiting calls unknown'}`;
 }
 
 function showPages({ rows, page, pages, total }) {

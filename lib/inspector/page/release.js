@@ -1,80 +1,106 @@
 import { byId, write } from './dom.js';
+import { send } from './request.js';
 import { duration } from './words.js';
 
+const NOTHING = 'Nothing was released.';
+const UNCERTAIN = 'The lock may or may not have been released. It is safe to try again: no later holder is evicted.';
+
+/** The outcomes that close the dialog. */
+const NEWS = {
+  released: (key) => `${key} was released.`,
+  ended: (key) =>
+    `${key} is no longer held by the selected holder. The store did not say whether this request ended it.`,
+};
 const PROBLEMS = {
-  404: 'Nobody holds a lock with this key. Check what you typed; the lock may also have just been released.',
-  409: 'This key has a different holder than the lock that you selected. Check the list again.',
+  free: 'Nobody holds a lock with this key. Check what you typed; the lock may also have just been released.',
+  other: `${NOTHING} This is not the key of the selected lock, or that lock has a new holder. Check the list again.`,
+  unsent: `${NOTHING} The store is not responding.`,
+  unknown: `The store did not confirm the request. ${UNCERTAIN}`,
+  'cross-origin': `${NOTHING} The request seemed to come from another site. A proxy must forward the Host header.`,
 };
 
 /** The dialog in which the operator confirms a forced release by typing the key. */
 export class ReleaseDialog {
   #dialog = byId('release');
   #form = this.#dialog.querySelector('form');
+  #input = this.#form.elements.key;
   #submit = this.#form.querySelector('[type=submit]');
   #lock;
+  /** The lock whose request is in flight. */
+  #pending;
 
-  /**
-   * @param send sends a request and resolves to its response
-   * @param onReleased called with the released key
-   */
-  constructor(send, onReleased) {
-    const { key } = this.#form.elements;
+  /** @param onDone called after each request, with its outcome in words unless the dialog shows that */
+  constructor(onDone) {
     this.#form.querySelector('[value=cancel]').addEventListener('click', () => this.#dialog.close());
-    key.addEventListener('input', () => this.#check());
-    this.#form.addEventListener('submit', async (event) => {
+    this.#input.addEventListener('input', () => this.#check());
+    // The browser returns the focus to the row's button, unless that has gone.
+    this.#dialog.addEventListener('close', () => {
+      if (!document.activeElement.closest('main')) byId('held-title').focus({ preventScroll: true });
+    });
+    this.#form.addEventListener('submit', (event) => {
       event.preventDefault();
-      if (this.#submit.disabled) return;
-      this.#submit.disabled = true;
-      const { store } = this.#lock;
-      const holders = this.#lock.holders.map(({ holder, token }) => ({ holder, token }));
-      const problem = await this.#release(send, { store, key: key.value, holders });
-      write(byId('release-problem'), problem ?? '');
-      this.#check();
-      if (problem !== undefined) return;
-      this.#dialog.close();
-      onReleased(key.value);
+      if (!this.#submit.disabled) void this.#release().then(onDone);
     });
   }
 
-  /** @param lock a table row, with the name of its store */
-  open(lock) {
-    this.#lock = lock;
+  /**
+   * @param lock a table row
+   * @param store the store that the row was read from
+   */
+  open(lock, store) {
+    this.#lock = { ...lock, store: store.name };
     const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');
-    const hidden = lock.shows !== 'key';
     write(
       byId('release-lock'),
       `${lock.name}, held by ${holder}${lock.age === null ? '' : ` for ${duration(lock.age)}`}`,
     );
-    write(
-      byId('release-risk'),
-      lock.holders.length > 1
-        ? `All ${lock.holders.length} holders lose the lock. Any that is still working runs alongside the next holders until its next renewal.`
-        : `The next waiter acquires it at once. If ${holder} is still working, both run at the same time until it detects the loss at its next renewal.`,
-    );
+    write(byId('release-risk'), riskOf(lock, store));
     write(
       byId('release-label'),
-      hidden ? 'Type the whole key, which this page does not show' : 'Type the key to confirm',
+      lock.shows === 'key' ? 'Type the key to confirm' : 'Type the whole key, which this page does not show',
     );
     write(byId('release-problem'), '');
     this.#form.reset();
     this.#check();
     this.#dialog.showModal();
-    this.#form.elements.key.focus();
+    this.#input.focus();
   }
 
   #check() {
-    const { value } = this.#form.elements.key;
-    this.#submit.disabled = this.#lock.shows === 'key' ? value !== this.#lock.name : value === '';
+    const { shows, name } = this.#lock;
+    const { value } = this.#input;
+    const isKey = name === value.trim() || (name.startsWith('"') && JSON.parse(name) === value);
+    this.#submit.disabled = this.#pending === this.#lock || (shows === 'key' ? !isKey : value === '');
   }
 
-  async #release(send, request) {
-    try {
-      const response = await send('release', request);
-      if (response.ok) return undefined;
-      const { message } = await response.json().catch(() => ({}));
-      return PROBLEMS[response.status] ?? message ?? `The lock was not released (status ${response.status}).`;
-    } catch {
-      return 'The application is not responding. The lock may or may not have been released.';
-    }
+  async #release() {
+    const lock = (this.#pending = this.#lock);
+    const key = this.#input.value;
+    this.#input.focus();
+    this.#check();
+    write(byId('release-problem'), '');
+    const { body, problem, isRefused } = await send('release', {
+      store: lock.store,
+      key,
+      acquisitions: lock.acquisitions,
+    });
+    if (this.#pending === lock) this.#pending = undefined;
+    const news = NEWS[body?.outcome]?.(key.trim());
+    const text = PROBLEMS[body?.outcome] ?? `${problem} ${isRefused ? NOTHING : UNCERTAIN}`;
+    // The operator has not waited for the response.
+    if (this.#lock !== lock || !this.#dialog.open) return news ?? `${key.trim()}: ${text}`;
+    this.#check();
+    if (news === undefined) write(byId('release-problem'), text);
+    else this.#dialog.close();
+    return news;
   }
+}
+
+function riskOf({ holders }, { notifiesHolders }) {
+  const [loss, holder] =
+    holders.length > 1 ? [`All ${holders.length} holders lose the lock.`, 'A holder'] : ['', 'The holder'];
+  const notice = notifiesHolders
+    ? `${holder} is notified at once, if the store can reach it.`
+    : `${holder} may not notice until its next renewal, or for about a second if another call in its process wants the key.`;
+  return `${loss} ${notice} Work that does not stop runs alongside the next holder.`.trim();
 }

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { isPattern, withoutNamespace } from '../../../lib/core/keys/index.js';
+import { isPattern, typeable, unescaped, withoutNamespace } from '../../../lib/core/keys/index.js';
 
 const REDIS = 'cache:6379, database 0, prefix "shop"';
 
@@ -18,4 +18,18 @@ it('tells patterns from ordinary keys', () => {
   const patterns = ['*:1', 'a:%', '%:1', '^a', 'a:.+', 'a:\\d', 'a:?', 'a:[0-9]', 'a:<id>'];
   const keys = ['a:x%3Ay', 'page:/a?b=1', '["POST /orders","7","a-b"]', '{orders}:1', 'price:5$'];
   expect([...patterns, ...keys].filter(isPattern)).toEqual(patterns);
+});
+
+it.each([
+  ['order:7', 'order:7'],
+  ['city:São Paulo', 'city:São Paulo'],
+  ['order:7 ', '"order:7 "'],
+  [' order:7', '" order:7"'],
+  ['a  b', '"a \\u0020b"'],
+  ['a\nb', '"a\\nb"'],
+  ['a\u00a0b\u200b\u{e0041}', '"a\\u00a0b\\u200b\\udb40\\udc41"'],
+  ['"quoted"', '"\\"quoted\\""'],
+])('%j is shown as %s, and read back', (key, shown) => {
+  expect(typeable(key)).toBe(shown);
+  expect(unescaped(shown)).toBe(key);
 });

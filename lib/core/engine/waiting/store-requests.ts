@@ -61,6 +61,10 @@ export class StoreRequests {
     return this.#requests.length === 0;
   }
 
+  get size(): number {
+    return this.#requests.length;
+  }
+
   /** The first waiter that is exclusive or has no request. No request is sent for those behind it. */
   get barrier(): Waiter | undefined {
     return this.#barrier;

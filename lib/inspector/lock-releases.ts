@@ -1,0 +1,96 @@
+import { Inject, Injectable, Logger } from '@nestjs/common';
+import type { StoreInspection } from '../core/contract/index.js';
+import type { Backend } from '../core/engine/backend/backend.js';
+import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { canonicalKey, MAX_KEY_LENGTH, unescaped, withoutNamespace } from '../core/keys/index.js';
+import { ownersOf, toHolder } from '../core/runtime/inspection.js';
+import { LockService } from '../lock.service.js';
+import { printable } from '../utils/printable.js';
+import { acquisitionsOf } from './inspector-state.js';
+
+/** An operator's request to release a lock: the key as typed, and the acquisitions of the row that was selected. */
+export interface ReleaseRequest {
+  readonly store: string;
+  readonly key: string;
+  readonly acquisitions: readonly string[];
+}
+
+export type ReleaseOutcome =
+  | 'released'
+  /** The holders are gone. The store has not said whether this request has evicted them. */
+  | 'ended'
+  /** Nobody holds the typed key. */
+  | 'free'
+  /** The typed key has a holder that the request does not name. */
+  | 'other'
+  /** The store failed before the release was sent. */
+  | 'unsent'
+  /** The store has not confirmed the release, which may have taken effect, or still do so. */
+  | 'unknown';
+
+interface Selected {
+  readonly key: string;
+  readonly found: StoreInspection;
+}
+
+/** Evicts the holders that an operator has selected, and no others. */
+@Injectable()
+export class LockReleases {
+  private readonly logger = new Logger('LockInspector');
+
+  constructor(@Inject(LockService) private readonly locks: LockService) {}
+
+  /** @param by the operator, as named in the audit log */
+  async release(request: ReleaseRequest, by: string): Promise<ReleaseOutcome> {
+    const { runtime } = this.locks;
+    const backend = runtime.backend({ store: request.store }, 'LockInspectorModule');
+    const selected = await this.select(backend, request).catch(ifUnavailable('unsent'));
+    if (typeof selected === 'string') return selected;
+    const { key, found } = selected;
+    const holders = (found.holders ?? [found])
+      .map(toHolder)
+      .map(({ holder = 'unknown', fencingToken = 'none' }) => `holder ${holder}, token ${fencingToken}`);
+    // Logged first, because the release may succeed although its reply is lost.
+    this.logger.warn(
+      printable(
+        `${by} releases ${JSON.stringify(key)} (store "${backend.name}", ${holders.join('; ')}) at ${new Date().toISOString()}.`,
+      ),
+    );
+    const owners = ownersOf(found) ?? [];
+    const released = await runtime.engine.forceRelease(backend, key, owners).catch(ifUnavailable('unknown'));
+    if (released === true) return 'released';
+    if (released === false) return 'ended';
+    const now = await runtime.engine.inspect(backend, key).catch(ifUnavailable('unknown'));
+    if (now === 'unknown') return now;
+    const remaining = new Set(now && ownersOf(now));
+    return owners.some((owner) => remaining.has(owner)) ? 'unknown' : 'ended';
+  }
+
+  /** Several spellings of the typed key are safe to try, because the acquisitions match only one key. */
+  private async select(
+    backend: Backend,
+    { key: typed, acquisitions }: ReleaseRequest,
+  ): Promise<Selected | 'free' | 'other'> {
+    const named = new Set(acquisitions);
+    const trimmed = typed.trim();
+    const spellings = [typed, unescaped(trimmed), withoutNamespace(trimmed, backend.store.description)];
+    let isHeld = false;
+    for (const key of new Set(spellings.filter(isKey).map(canonicalKey))) {
+      const found = await this.locks.runtime.engine.inspect(backend, key);
+      if (found === undefined) continue;
+      if (acquisitionsOf(backend.name, key, found)?.every((each) => named.has(each))) return { key, found };
+      isHeld = true;
+    }
+    return isHeld ? 'other' : 'free';
+  }
+}
+
+/** Whether a store can be asked for a text that an operator has typed. */
+export const isKey = (text: string): boolean => text !== '' && text.length <= MAX_KEY_LENGTH;
+
+function ifUnavailable<const T>(result: T): (error: unknown) => T {
+  return (error) => {
+    if (isLockError(error, LockErrorCode.Unavailable)) return result;
+    throw error;
+  };
+}

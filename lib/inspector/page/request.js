@@ -1,0 +1,31 @@
+/**
+ * Sends a request, and never rejects.
+ *
+ * @returns the JSON `body` of the response, if any, and the `problem` in words in case that body is not the
+ *   inspector's. `isRefused` means that the inspector has not acted on the request.
+ */
+export async function send(path, request) {
+  try {
+    const response = await fetch(new URL(path, import.meta.url), {
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json' },
+      body: JSON.stringify(request),
+      // A sign-in page must not pass for a response.
+      redirect: 'manual',
+      // A paused instance never responds, and the next request may reach another one.
+      signal: AbortSignal.timeout(10_000),
+    });
+    const body = await response.json().catch(() => undefined);
+    return { body, ...problemOf(response) };
+  } catch {
+    return { problem: 'The application is not responding.', isRefused: false };
+  }
+}
+
+function problemOf({ status, type }) {
+  if (type === 'opaqueredirect' || status === 401 || status === 403)
+    return { problem: 'Access was denied. Sign in again and reload the page.', isRefused: true };
+  if (status >= 400 && status < 500) return { problem: `The request was refused (status ${status}).`, isRefused: true };
+  if (status >= 500) return { problem: `The application or its proxy failed (status ${status}).`, isRefused: false };
+  return { problem: 'The response was not understood.', isRefused: false };
+}

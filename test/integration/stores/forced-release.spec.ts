@@ -1,0 +1,166 @@
+// An operator releases a lock on the page of one instance, while another instance holds it.
+import { afterAll, describe, expect, it, jest } from '@jest/globals';
+import { Test } from '@nestjs/testing';
+import request from 'supertest';
+import { createLockService, LockModule, type AcquireOptions, type LockStore } from '../../../lib/index.js';
+import { LockInspectorModule } from '../../../lib/inspector/index.js';
+import type { LocksPage } from '../../../lib/inspector/inspector-state.js';
+import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
+import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
+import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
+import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
+import { hasServer } from '../../../tools/servers/binaries.mjs';
+import { EtcdServer } from '../../../tools/servers/etcd-server.js';
+import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
+import { MysqlServer } from '../../../tools/servers/mysql-server.js';
+import { PostgresServer } from '../../../tools/servers/postgres-server.js';
+import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { silent } from '../../support/fakes/silent-logger.js';
+import { newOwner, request as acquisition } from '../../support/stores/requests.js';
+import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
+import { elapse, Gate, until } from '../../support/time.js';
+import { PATIENT } from './tls-cases.js';
+
+/** Its first renewal comes long after the timeout of a test. */
+const LONG = { ttl: '10m', wait: '10m' } as const;
+/** Less than the 10 s after which etcd checks its entries anyway. */
+const SOON_MS = 7_000;
+
+const cleanUps = useCleanUps();
+
+async function started<Server extends { stop(): unknown }>(starting: Server | Promise<Server>): Promise<Server> {
+  const server = await starting;
+  afterAll(() => server.stop() as Promise<void>);
+  return server;
+}
+
+async function startPage(store: LockStore) {
+  const imports = [LockModule.forRoot({ store }), LockInspectorModule.forRoot({ guard: { canActivate: () => true } })];
+  const app = (await Test.createTestingModule({ imports }).setLogger(silent).compile()).createNestApplication();
+  cleanUps.push(() => app.close());
+  await app.listen(0, '127.0.0.1');
+  const post = (path: string, body: object) =>
+    request(app.getHttpServer()).post(`/locks/${path}`).set('sec-fetch-site', 'same-origin').send(body);
+  return {
+    select: async (key: string) => ((await post('state', { prefix: key })).body.locks as LocksPage).rows[0]!,
+    release: async (key: string, { acquisitions }: LocksPage['rows'][number]) =>
+      (await post('release', { store: 'default', key, acquisitions })).body.outcome as string,
+  };
+}
+
+function onStore(name: string, create: () => LockStore): void {
+  async function setUp() {
+    const store = create();
+    const locks = await createLockService({ store: create(), logger: false, shutdownTimeout: 0 });
+    cleanUps.push(() => locks.close());
+    const page = await startPage(store);
+    const key = `order:${newOwner()}`;
+    return {
+      store,
+      page,
+      key,
+      acquire: (options?: AcquireOptions, which = key) => locks.acquire(which, { ...LONG, ...options }),
+    };
+  }
+
+  describe(`a release in the inspector on ${name}`, () => {
+    it('is refused for another key of the same process, and for its next call', async () => {
+      const { page, key, acquire } = await setUp();
+      const [first, invoice] = [await acquire(), await acquire({}, `invoice:${key}`)];
+      const row = await page.select(key);
+      expect(await page.release(invoice.key, row)).toBe('other');
+      await first.release();
+      const next = await acquire();
+      expect(await page.release(key, row)).toBe('other');
+      expect([await invoice.release(), await next.release()]).toEqual([true, true]);
+    });
+
+    it('leaves a successor alone if it reaches the store late', async () => {
+      const { store, page, key, acquire } = await setUp();
+      const first = await acquire();
+      const [gate, forceRelease] = [new Gate(), store.forceRelease.bind(store)];
+      jest.spyOn(store, 'forceRelease').mockImplementation((...args) => gate.pass().then(() => forceRelease(...args)));
+      const outcome = page.release(key, await page.select(key));
+      await gate.reached;
+      await first.release();
+      const next = await acquire();
+      gate.open();
+      expect(await outcome).toBe('ended');
+      expect(await next.release()).toBe(true);
+    });
+
+    const modes = create().modes.includes('permits') ? [{}, { permits: 2 }] : [{}];
+    it.each(modes)("frees the key for a waiter in the holder's process, with %j", async (mode) => {
+      const { page, key, acquire } = await setUp();
+      const holders = [await acquire(mode), ...('permits' in mode ? [await acquire(mode)] : [])];
+      const waiter = acquire({ ...mode, wait: SOON_MS + 1_000 });
+      const row = await page.select(key);
+      expect(row.waiting).toEqual({ calls: 0, isExact: false });
+      // Served by another instance than the row.
+      expect(await (await startPage(create())).release(key, row)).toBe('released');
+      expect((await waiter).held).toBe(true);
+      await until(() => holders.every(({ signal }) => signal.aborted), SOON_MS);
+    });
+
+    if (create().notifiesHolders) {
+      it('notifies a holder that has no waiters', async () => {
+        const { page, key, acquire } = await setUp();
+        const { signal } = await acquire();
+        await elapse(200);
+        expect(await page.release(key, await page.select(key))).toBe('released');
+        await until(() => signal.aborted, SOON_MS);
+        expect(signal.reason).toMatchObject({ code: 'LOCK_LOST' });
+      });
+    }
+  });
+}
+
+const memory = memoryStore();
+onStore('memory', () => memory);
+const { filename } = await started(new SqliteBackend());
+onStore('SQLite', () => sqliteStore({ filename, commandTimeout: PATIENT.commandTimeout }));
+if (hasServer('redis')) {
+  const urls = await Promise.all([1, 2, 3].map(async () => (await started(RedisServer.start())).url));
+  onStore('Redis', () => redisStore({ url: urls[0]!, ...PATIENT }));
+  onStore('Redlock', () => redlockStore({ urls, prefix: 'red', nodeTimeout: '20s', connectTimeout: '20s' }));
+
+  it('Redis does not count the waiter of a dead process', async () => {
+    const [dead, alive] = [1, 2].map(() => redisStore({ url: urls[0]!, pollInterval: '200ms', ...PATIENT }));
+    cleanUps.push(() => alive!.close());
+    await Promise.all([dead!.open(), alive!.open()]);
+    await alive!.acquire(acquisition('key', { ttl: 60_000 }));
+    for (const each of [dead, alive]) each!.acquire(acquisition('key', { wait: true })).catch(() => undefined);
+    const waiters = async () => (await alive!.inspect('key'))?.waiters;
+    await until(async () => (await waiters()) === 2);
+    await dead!.close();
+    await until(async () => (await waiters()) !== 2);
+    expect(await waiters()).toBe(1);
+  });
+}
+if (hasServer('postgres')) {
+  const { url } = await started(PostgresServer.start());
+  onStore('PostgreSQL', () => postgresStore({ connection: url, ...PATIENT }));
+}
+if (hasServer('mysql')) {
+  const { url } = await started(MysqlServer.start());
+  onStore('MySQL', () => mysqlStore({ connection: url, ...PATIENT }));
+}
+if (hasServer('mongodb')) {
+  const { url } = await started(MongodbServer.start());
+  onStore('MongoDB', () => mongodbStore({ url, database: 'shop', ...PATIENT }));
+}
+if (hasServer('etcd')) {
+  const { url } = await started(EtcdServer.start());
+  onStore('etcd', () => etcdStore({ hosts: url, ...PATIENT }));
+}
+if (hasServer('zookeeper')) {
+  const { url } = await started(ZookeeperServer.start());
+  onStore('ZooKeeper', () => zookeeperStore({ connectionString: url, ...PATIENT }));
+}
