@@ -147,9 +147,9 @@ export class RedisLocks implements Releaser {
       const found = await Promise.all(
         [...keys]
           .slice(0, limit - listed.size)
-          .map(async (key) => ({ key, ...(await this.inspect(key).catch(skipWrongType)) })),
+          .map(async (key) => ({ key, held: await this.inspect(key).catch(skipWrongType) })),
       );
-      for (const each of found) if ('owner' in each) listed.set(each.key, each);
+      for (const { key, held } of found) if (held !== undefined) listed.set(key, { key, ...held });
       if (listed.size >= limit) break;
     }
     return [...listed.values()];
