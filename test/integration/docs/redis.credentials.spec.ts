@@ -9,6 +9,7 @@ import {
 } from '../../../lib/stores/redis/store/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { examples, runnable } from '../../support/documentation.js';
+import { wakeChannels } from '../../support/stores/redis/channels.js';
 import { createClient, createCluster } from '../../support/stores/redis/node-redis.js';
 import { RedisClusterNode } from '../../../tools/servers/redis/redis-cluster-node.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
@@ -117,7 +118,7 @@ it.each<[string, () => Promise<SetUp>, RedisStoreOptions]>([
   cleanUps.push(() => store.close());
   await store.open();
   await tell('ACL', 'LOG', 'RESET');
-  const isSubscribed = async () => (await tell('PUBSUB', 'CHANNELS', `${prefix}:*`)).flat().length === 1;
+  const isSubscribed = async () => (await tell('PUBSUB', 'CHANNELS', wakeChannels(prefix))).flat().length === 1;
 
   let hold = await take(store, 'key', { ttl: NEVER });
   for (let round = 0; round < 3; round += 1) {

@@ -136,8 +136,8 @@ it('after a restart of etcd, the watch stream logs in by itself', async () => {
   const { server, open } = await start(() => []);
   const store = await open();
   await take(store, 'key', { ttl: 60_000 });
-  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 1);
+  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 2);
   await server.restart();
   // The next keep-alive, which would log in too, is due after 10 s.
-  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 1, 6_000);
+  await until(async () => (await metricAt(server, 'etcd_debugging_mvcc_watcher_total')) === 2, 6_000);
 });

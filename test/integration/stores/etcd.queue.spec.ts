@@ -93,8 +93,8 @@ describe('the data in etcd', () => {
     const session = await dialect.session(10_000);
     expect([session.states.size, session.holds.size]).toEqual([0, 0]);
     expect(counted.watchesCreated).toBeGreaterThan(10);
-    // The session's marker key remains.
-    await until(() => counted.watchesCancelled === counted.watchesCreated - 1);
+    // The session's two watches remain.
+    await until(() => counted.watchesCancelled === counted.watchesCreated - 2);
     expect(counted.streams).toBeLessThanOrEqual(2);
   }, 60_000);
 });

@@ -3,6 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
 import type { StoreHold } from '../../../lib/core/contract/index.js';
+import { wakeChannels } from '../../support/stores/redis/channels.js';
 import type { ClusterFamily } from '../../support/stores/redis/redis-cluster-clients.js';
 import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
@@ -173,7 +174,7 @@ describe.each(families)('a cluster with %s', (family) => {
     expect(attempts).toBeLessThan(500);
     // Subscribers reconnect separately from commands. Without polls, a wake-up that is sent earlier is lost for good.
     await until(async () => {
-      const channels = cluster.members.map((node) => node.send('PUBSUB', 'CHANNELS', `${fixture.prefix}:wake:*`));
+      const channels = cluster.members.map((node) => node.send('PUBSUB', 'CHANNELS', wakeChannels(fixture.prefix)));
       return new Set((await Promise.all(channels)).flat()).size === 2;
     });
     await until(() => Promise.all([a, b].map((store) => store.inspect(fixture.key))).then(Boolean, () => false));

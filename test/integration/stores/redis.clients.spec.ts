@@ -64,7 +64,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     expect(await user.send('PING')).toBe('PONG');
     expect(await user.send('KEYS', '*')).toEqual(['{lock}::fence']);
     // The store has closed its subscriber.
-    await until(async () => !String(await user.send('CLIENT', 'LIST')).includes('sub=1'));
+    await until(async () => !/ sub=[1-9]/.test(String(await user.send('CLIENT', 'LIST'))));
     await user.send('FLUSHALL');
   });
 

@@ -8,6 +8,7 @@ import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
+import { wakeChannels } from '../../support/stores/redis/channels.js';
 import { clientFamilies, clientFamily, type ClientFamily } from '../../support/stores/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { freePort } from '../../../tools/servers/ports.js';
@@ -108,7 +109,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const next = await take(store, 'd', { ttl: NEVER });
     const asked = request('d', { wait: true });
     const waiting = outcomeOf(store.acquire(asked));
-    await until(async () => ((await user.send('PUBSUB', 'CHANNELS')) as unknown[]).length === 1);
+    await until(async () => ((await user.send('PUBSUB', 'CHANNELS', wakeChannels())) as unknown[]).length === 1);
     await until(() => asked.statuses.length > 0);
     await next.release();
     expect((await waiting).value).toMatchObject({ acquired: true });

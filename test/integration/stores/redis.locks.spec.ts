@@ -5,6 +5,7 @@ import { RedisConnection } from '../../../lib/stores/redis/client/redis-connecti
 import { redisStore, type RedisStoreOptions } from '../../../lib/stores/redis/store/index.js';
 import { RedisLocks } from '../../../lib/stores/redis/store/redis-locks.js';
 import { NO_CHANNEL } from '../../../lib/stores/redis/store/script-includes.js';
+import { wakeChannels } from '../../support/stores/redis/channels.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
 import { sharedRedis } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
@@ -47,7 +48,7 @@ async function open(options: Partial<RedisStoreOptions> = {}): Promise<LockStore
 
 /** Waits until the server has noticed that one of the stores was closed. */
 function unsubscribed(): Promise<void> {
-  return until(async () => (await redis.pubsub('CHANNELS', `${prefix}:wake:*`)).length < stores.length);
+  return until(async () => (await redis.pubsub('CHANNELS', wakeChannels(prefix))).length < stores.length);
 }
 
 function fresh(): void {
@@ -374,7 +375,7 @@ describe('the hand-off', () => {
     fresh();
     const [a, b] = await Promise.all([open(), open()]);
     const hold = await take(a, key, { mode });
-    const channels = (await redis.pubsub('CHANNELS', `${prefix}:wake:*`)) as string[];
+    const channels = (await redis.pubsub('CHANNELS', wakeChannels(prefix))) as string[];
     const declines = jest.spyOn(RedisLocks.prototype, 'decline').mock.results;
     for (const channel of channels) await redis.publish(channel, `${hold.owner}:{${prefix}::${key}}`);
     await until(() => declines.length === stores.length);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { RELEASE_CHANNELS } from '../../support/stores/redis/channels.js';
 import { clientFamily } from '../../support/stores/redis/redis-clients.js';
 import { RedisClusterFixture } from '../../support/stores/redis/redis-cluster-fixture.js';
 import { RedisCluster } from '../../../tools/servers/redis/redis-cluster.js';
@@ -130,7 +131,7 @@ it('a silent node of Redlock receives no subscriptions after the first has timed
   await arrivals(4 * TIMEOUT, (index) => contend(`early-${index}`));
   await arrivals(TIMEOUT, (index) => contend(`gone-${index}`));
   // A channel stays subscribed for a second after its last waiter.
-  await until(async () => (await fixture.peek(nodes[0]!).pubsub('CHANNELS')).length === 0);
+  await until(async () => (await fixture.peek(nodes[0]!).pubsub('CHANNELS', RELEASE_CHANNELS)).length === 0);
   third.server.resume();
 
   await until(async () => {

@@ -73,7 +73,7 @@ async function handOver(from: Process, to: Process): Promise<void> {
   await until(async () => {
     const channels = (await admins[0]!.send('PUBSUB', 'CHANNELS')) as string[];
     return (
-      channels.some((name) => name.endsWith(key)) || channels.filter((name) => name.includes(':wake:')).length === 2
+      channels.some((name) => name.endsWith(key)) || channels.filter((name) => /:wake:\w{32}$/.test(name)).length === 2
     );
   });
   await hold.release();

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import type { AcquireResult, LockStore } from '../../../lib/core/contract/index.js';
 import { voteScript, withdrawScript } from '../../../lib/stores/redis/redlock/redlock-scripts.js';
+import { RELEASE_CHANNELS } from '../../support/stores/redis/channels.js';
 import { documentedAcl } from '../../support/stores/redis/hosted-redis.js';
 import { clientFamilies } from '../../support/stores/redis/redis-clients.js';
 import { NEVER, newOwner, request, take } from '../../support/stores/requests.js';
@@ -486,7 +487,8 @@ describe('release messages', () => {
     // The store reports a brief outage and does not retry; that is the engine's job.
     const [a, b] = await Promise.all([fixture.open(options), fixture.engine(options)]);
     const peeks = backend.nodes.map((node) => fixture.peek(node));
-    const channels = async () => (await Promise.all(peeks.map((peek) => peek.pubsub('CHANNELS', '*')))).flat().length;
+    const channels = async () =>
+      (await Promise.all(peeks.map((peek) => peek.pubsub('CHANNELS', RELEASE_CHANNELS)))).flat().length;
     await until(async () => (await channels()) === 0);
     const hold = await take(a, 'k', { ttl: NEVER });
     const waiting = b.acquire('k', { wait: NEVER });

@@ -6,6 +6,7 @@ import type { TestClient } from './redis-clients.js';
 import { ask } from '../../../../tools/servers/redis/redis-sentinel-ask.js';
 import { connectBySentinel, type SentinelClientSettings } from './redis-sentinel-backend.js';
 import type { RedisSentinel, RedisSentinelNode } from '../../../../tools/servers/redis/redis-sentinel.js';
+import { wakeChannels } from './channels.js';
 
 const COMMAND_TIMEOUT = 1_500;
 
@@ -65,7 +66,7 @@ export class SentinelFixture {
 
   /** How many processes receive their wake-up messages from a node. */
   async listening({ server }: RedisSentinelNode): Promise<number> {
-    return ((await ask(server.port, 'PUBSUB', 'CHANNELS', 'lock:wake:*')) as unknown[]).length;
+    return ((await ask(server.port, 'PUBSUB', 'CHANNELS', wakeChannels('lock'))) as unknown[]).length;
   }
 
   async tryOnce(process: TestEngine, key: string): Promise<Try> {
