@@ -81,7 +81,7 @@ describe.each([
     const page = await browser.open(inspected.url);
     await rowOf(page, 'account:7').waitFor();
     expect(await page.locator('#rows tr').count()).toBe((await locks.list()).length);
-    expect(await rowOf(page, 'account:7').innerText()).toMatch(/shop-2\s.*\sat least 2 calls\sexclusive/s);
+    expect(await rowOf(page, 'account:7').innerText()).toMatch(/shop-2\s.*\s2\+ calls\sexclusive/s);
     expect(await rowOf(page, 'report').innerText()).toMatch(/2 of 3 permits/);
     expect(await page.locator('#leaders').innerText()).toMatch(/price-feed\s+shop-1/);
     expect(await page.locator('#jobs').innerText()).toMatch(
@@ -141,7 +141,7 @@ describe.each([
     for (const options of [undefined, PHONE]) {
       const page = await browser.open(inspected.url, options);
       const waiting = (key: string) => rowOf(page, key).locator('[data-label=Waiting]').innerText();
-      expect([await waiting('account:7'), await waiting('order:1')]).toEqual(['at least 4 calls', 'unknown']);
+      expect([await waiting('account:7'), await waiting('order:1')]).toEqual(['4+ calls', 'unknown']);
       await page.getByText('3 locks, at least 4 calls waiting').waitFor();
       expect(await barriersOf(page)).toEqual([]);
       await page.getByRole('searchbox').fill('order:');

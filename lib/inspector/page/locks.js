@@ -74,7 +74,7 @@ function holdersOf({ holders }) {
 
 function callsOf({ calls, isExact }) {
   if (isExact) return count(calls, 'call');
-  return calls === 0 ? 'unknown' : `at least ${count(calls, 'call')}`;
+  return calls === 0 ? 'unknown' : `${number(calls)}+ calls`;
 }
 
 function modeOf({ mode, limit, holders }) {
@@ -84,7 +84,8 @@ function modeOf({ mode, limit, holders }) {
 function sumOf({ total, more, waiting }) {
   const locks = `${more ? 'at least ' : ''}${count(total, 'lock')}`;
   if (total === 0) return locks;
-  return `${locks}, ${waiting.isExact || waiting.calls > 0 ? `${callsOf(waiting)} waiting` : 'waiting calls unknown'}`;
+  if (!waiting.isExact && waiting.calls === 0) return `${locks}, waiting calls unknown`;
+  return `${locks}, ${waiting.isExact ? '' : 'at least '}${count(waiting.calls, 'call')} waiting`;
 }
 
 function showPages({ rows, page, pages, total }) {
