@@ -15,8 +15,8 @@ export class PaymentCallbackService {
   /** Layer 1, the lock: serializes the notices of an order, so that later ones find it shipped. */
   @DistributedLock('order:<notice.orderId>')
   async onPaid(notice: NoticeDto): Promise<Outcome> {
-    if (await this.shipments.exists(notice.orderId)) return 'already shipped';
-    await this.addresses.check(notice.orderId);
-    return this.shipments.addOnce(notice);
+    const isShipped = await this.shipments.exists(notice.orderId);
+    if (!isShipped) await this.addresses.check(notice.orderId);
+    return this.shipments.addOnce(notice, isShipped);
   }
 }

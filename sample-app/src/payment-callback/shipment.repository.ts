@@ -15,10 +15,15 @@ export class ShipmentRepository {
     return rows.length > 0;
   }
 
-  /** Layer 2, the idempotency record: detects a redelivered notice. It commits together with the shipment. */
-  async addOnce(notice: NoticeDto): Promise<Outcome> {
+  /**
+   * Layer 2, the idempotency record: detects a redelivered notice. It commits together with the shipment. A notice
+   * that ships nothing is recorded too, because the shipment may be cancelled before its redelivery.
+   */
+  async addOnce(notice: NoticeDto, isShipped: boolean): Promise<Outcome> {
     return this.db.transaction().execute(async (tx) => {
-      const { first, result } = await onceInTransaction(tx, lockKey`notice:${notice.id}`, () => this.add(notice, tx));
+      const { first, result } = await onceInTransaction(tx, lockKey`notice:${notice.id}`, async () =>
+        isShipped ? 'already shipped' : this.add(notice, tx),
+      );
       return first ? result : 'duplicate notice';
     });
   }
