@@ -17,11 +17,11 @@ export class DemoPage {
   ) {}
 
   /** @param port any free one unless it is given */
-  static async start(port = '0'): Promise<DemoPage> {
+  static async start(port = '0', variables = {}): Promise<DemoPage> {
     // Its database is there.
     const folder = mkdtempSync(join(tmpdir(), 'demo-page-'));
     const script = spawn(process.execPath, ['tools/demo/cli/demo.mjs', '--open', '--quick'], {
-      env: { ...process.env, NODE_OPTIONS: '', BROWSER: 'none', PORT: port, TMPDIR: folder },
+      env: { ...process.env, NODE_OPTIONS: '', BROWSER: 'none', PORT: port, TMPDIR: folder, ...variables },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     for await (const line of createInterface({ input: script.stdout! })) {

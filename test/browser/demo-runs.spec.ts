@@ -1,7 +1,9 @@
 // Impatient visitors: they double-click, switch scenarios, open a second tab and kill every instance.
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
-import { TestBrowser } from './browser.js';
+import { FAILING_INSTANCES } from '../faults/demo-command.js';
+import { elapse } from '../support/time.js';
+import { focusOf, isInView, TestBrowser } from './browser.js';
 import { DemoPage, openScenario } from './demo-page.js';
 
 jest.setTimeout(120_000);
@@ -148,6 +150,114 @@ it('while the store is switching, refuses actions and makes the inspector wait',
   expect(statuses).toEqual([409, 503, 503]);
   expect([inspector.status, new URL(inspector.url).pathname]).toEqual([200, expect.stringMatching(/^\/locks/)]);
   await free(page);
+});
+
+const strategy = (title: string): Locator => page.locator('#rows tr', { hasText: title }).last();
+const steps = (): Promise<string[]> => page.locator('#steps p:not(.log)').allInnerTexts();
+
+/** Starts a strategy, and presses a button of the instance that holds its lock. Returns the name of that instance. */
+async function disturbHolder(scenario: string, title: string, action: 'Kill' | 'Pause'): Promise<string> {
+  await openScenario(page, scenario);
+  // Within the page, because on a busy machine a click from here can take longer than the lock is held.
+  const holder = page.evaluate<string>(`new Promise((resolve) => new MutationObserver((_, observer) => {
+    const button = document.querySelector('#instances .holds [aria-label^=${action}]');
+    if (button === null) return;
+    observer.disconnect();
+    resolve(button.parentElement.dataset.id);
+    button.click();
+  }).observe(document.getElementById('instances'), { subtree: true, attributes: true }))`);
+  await strategy(title).locator('.run').click();
+  return holder;
+}
+
+async function figuresOf(title: string): Promise<Record<string, string>> {
+  await free(page);
+  const cells = await strategy(title).locator('td').allInnerTexts();
+  return Object.fromEntries(
+    (await page.locator('#columns th').allInnerTexts()).map((name, index) => [name, cells[index]!]),
+  );
+}
+
+it('does not count a killed run as concurrent with the next, nor mention it in a later run', async () => {
+  const holder = await disturbHolder('Cluster cron', 'slow job', 'Kill');
+  expect(await figuresOf('slow job')).toMatchObject({ 'concurrent runs': '1', 'extra or lost runs': '0 ✓' });
+  expect(await steps()).toContain(`${holder} is killed`);
+  await strategy('slow job').locator('.run').click();
+  await free(page);
+  expect((await steps()).join()).not.toMatch(/takes over|killed/);
+});
+
+it('counts two holders beside two vouchers when a visitor pauses the slow holder', async () => {
+  const title = 'renewal, slow holder';
+  const holder = await disturbHolder('Settlement', title, 'Pause');
+  await page.getByText('has issued a voucher').waitFor();
+  await page.getByRole('button', { name: `Resume ${holder}` }).click();
+  expect(await figuresOf(title)).toMatchObject({ 'concurrent holders': '2', vouchers: '2', 'extra vouchers': '1 ✗' });
+});
+
+it('tells of no late write by a holder that was killed, and does not pass that run', async () => {
+  const holder = await disturbHolder('Settlement', 'fencing token', 'Kill');
+  expect(await figuresOf('fencing token')).toMatchObject({ 'rejected writes': '0', 'extra vouchers': '0 ?' });
+  expect((await steps()).filter((line) => line.startsWith(`${holder} `)).at(-1)).toBe(`${holder} is killed`);
+});
+
+it('keeps the keyboard focus through Run, Kill and Stop', async () => {
+  await openScenario(page, 'Transfer');
+  await demo.freeze();
+  await runButtons(page).nth(2).press('Enter');
+  expect(await focusOf(page)).toBe('Current run');
+  await demo.unfreeze();
+  await free(page);
+  expect(await focusOf(page)).toBe('Run: both locks in one call');
+
+  await startFrozenRun();
+  await page.getByRole('button', { name: /^Kill/ }).first().press('Enter');
+  await page.locator('li.killed').waitFor();
+  expect(await focusOf(page)).toBe('Current run');
+  await page.locator('#stop').press('Enter');
+  await free(page);
+  expect(await focusOf(page)).toBe('Run all');
+});
+
+it('opens a store that was chosen by keyboard only after Enter', async () => {
+  const select = page.getByLabel('Lock store');
+  await select.press('ArrowDown');
+  await page.getByText('Press Enter to open it').waitFor();
+  await elapse(300);
+  expect(await demo.state()).toMatchObject({ store: 'sqlite', waiting: null });
+  await select.press('Tab');
+  expect(await select.inputValue()).toBe('sqlite');
+
+  for (const [key, store] of [
+    ['ArrowDown', 'redis'],
+    ['ArrowUp', 'sqlite'],
+  ] as const) {
+    await select.press(key);
+    await select.press('Enter');
+    await page.getByText(`Opening ${store}`).waitFor();
+    await free(page);
+    expect(await focusOf(page)).toBe('Lock store');
+  }
+});
+
+it('brings the instances into view when a run starts on a phone', async () => {
+  await page.setViewportSize({ width: 375, height: 640 });
+  await runButtons(page).last().click();
+  await free(page);
+  expect(await isInView(page.locator('#instances'))).toBe(true);
+});
+
+it('shows why the instances have not started, also to a tab that opens later', async () => {
+  const failing = await DemoPage.start('0', FAILING_INSTANCES);
+  try {
+    for (const _ of [1, 2]) {
+      const tab = await browser.open(failing.url);
+      expect(await tab.getByRole('alert').innerText()).toMatch(/exited during start-up: Error: the disk is full/);
+      await tab.close();
+    }
+  } finally {
+    await failing.stop();
+  }
 });
 
 it('responds with 404 to unknown names', async () => {

@@ -25,7 +25,10 @@ const accounts = (last: number): string => `(SELECT id FROM account ORDER BY row
 /** Queries for the last run's results in the database, by column title. */
 const TRUTH: Readonly<Record<string, () => number>> = {
   sold: () => count("purchase WHERE item LIKE (SELECT substr(id, 1, 13) || '%' FROM item ORDER BY rowid DESC LIMIT 1)"),
-  shipments: () => count('shipment'),
+  'manual duplicates': () =>
+    count(
+      'unconstrained_shipment WHERE order_id = (SELECT order_id FROM unconstrained_shipment ORDER BY rowid DESC LIMIT 1)',
+    ) - 1,
   completed: () => count(`transfer WHERE from_account IN ${accounts(2)}`),
   vouchers: () => count(`voucher WHERE account IN ${accounts(1)}`),
 };
@@ -48,7 +51,7 @@ async function run(row: Locator): Promise<Record<string, string>> {
 
 it.each([
   ['Flash sale', { 0: '✗', 2: '✓' }, 'sold'],
-  ['Payment callback', { 0: '✗', 4: '✓' }, 'shipments'],
+  ['Payment callback', { 0: '✗', 3: '✗' }, 'manual duplicates'],
   ['Transfer', { 2: '✓' }, 'completed'],
   ['Settlement', { 0: '✗' }, 'vouchers'],
 ])('%s: shows a fault, its fix, and results that match the database', async (name, verdicts, column) => {

@@ -1,7 +1,7 @@
 // The options and the output of the demo. `npm run demo` checks the verdict of every strategy by itself.
 import { expect, it, jest } from '@jest/globals';
 import { hasServer } from '../../tools/servers/binaries.mjs';
-import { demo, demoWith, EXPECTED, runs, TIMEOUT_MS } from './demo-command.js';
+import { demo, demoWith, EXPECTED, FAILING_INSTANCES, runs, TIMEOUT_MS } from './demo-command.js';
 
 jest.setTimeout(TIMEOUT_MS);
 
@@ -19,7 +19,7 @@ if (hasServer('postgres')) {
     const strategies = [
       'flash-sale/buckets',
       'flash-sale/update',
-      'payment-callback/without-lock',
+      'payment-callback/all-layers',
       'cluster-cron/one-instance',
       'cluster-cron/durable',
       'transfer/together',
@@ -30,6 +30,31 @@ if (hasServer('postgres')) {
     );
   });
 }
+
+it('shows what each missing layer of the payment callback lets through, and only that', async () => {
+  const none = { checks: 0, burst: 0, cancelled: 0, manual: 0 };
+  const some = expect.any(Number);
+  const results = await runs('payment-callback');
+  expect(Object.fromEntries(results.map(({ protection, figures }) => [protection, figures]))).toEqual({
+    unprotected: { checks: some, burst: some, cancelled: 1, manual: 1 },
+    'without-lock': { ...none, checks: some },
+    'without-record': { ...none, cancelled: 1 },
+    'without-constraint': { ...none, manual: 1 },
+    'all-layers': none,
+  });
+  expect(results.map(({ faults }) => faults > 0)).toEqual([true, true, true, true, false]);
+});
+
+it('runs strategies in the given order, and starts an instance after one that has left duplicates', async () => {
+  const order = ['transfer/together', 'payment-callback/unprotected', 'cluster-cron/instance-killed'];
+  expect((await runs(...order)).map(({ scenario, protection }) => `${scenario}/${protection}`)).toEqual(order);
+});
+
+it('names the reason why an instance has not started', async () => {
+  await expect(demoWith(FAILING_INSTANCES, ['transfer/together'])).rejects.toThrow(
+    /The demo failed: instance-\d exited during start-up: Error: the disk is full/,
+  );
+});
 
 it('writes the table to a pipe, but no progress', async () => {
   const { stdout, stderr } = await demo('flash-sale/update');

@@ -30,16 +30,23 @@ export function showAll(parent, items, { idOf, create, update }) {
   });
 }
 
+/** A control that has lost the focus, and the passive element that has it instead. */
+let displaced;
+
 /**
  * Changes the page without dropping the keyboard focus to its body.
  *
- * @param fallbackOf returns the element to focus instead of one that the change has removed, hidden or disabled
+ * @param fallbackOf returns the element to focus instead of one that the change has removed, hidden or disabled. One
+ *   with `tabindex="-1"` gives the focus back when the control can take it again.
  */
 export function keepingFocus(change, fallbackOf) {
   const focused = document.activeElement;
+  const wanted = displaced?.substitute === focused ? displaced.control : focused;
   change();
   if (focused === document.body) return;
-  (isUsable(focused) ? focused : fallbackOf(focused))?.focus({ preventScroll: true });
+  const next = [wanted, focused].find(isUsable) ?? fallbackOf(wanted);
+  displaced = next !== wanted && next.tabIndex < 0 ? { control: wanted, substitute: next } : undefined;
+  if (next !== document.activeElement) next.focus({ preventScroll: true });
 }
 
 export const isUsable = (control) => control.checkVisibility() && !control.disabled;

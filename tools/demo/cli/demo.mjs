@@ -11,7 +11,7 @@ import { SERVERS } from '../../shared/stores.mjs';
 const SCENARIOS = {
   'flash-sale': ['300 buyers for 100 items', 'unprotected local-mutex lock lock-holder-killed buckets update'],
   'payment-callback': [
-    '13 notices for one paid order',
+    'three orders, and three ways to ship one too many',
     'unprotected without-lock without-record without-constraint all-layers',
   ],
   'cluster-cron': [
@@ -89,14 +89,17 @@ function build() {
   }
 }
 
-/** Returns the scenarios that `names` select, each with only its selected strategies. */
+/** Returns the scenarios that `names` select, in that order, each with only its selected strategies. */
 function select(scenarios, names) {
   if (names.length === 0) return scenarios;
-  return scenarios.flatMap((scenario) => {
-    const pathOf = ({ name }) => `${scenario.name}/${name}`;
-    if (names.includes(scenario.name)) return [scenario];
-    const protections = scenario.protections.filter((each) => names.includes(pathOf(each)));
-    return protections.length > 0 ? [{ ...scenario, protections }] : [];
+  const paths = Map.groupBy(new Set(names), (path) => path.split('/')[0]);
+  return [...paths].map(([name, own]) => {
+    const scenario = scenarios.find((each) => each.name === name);
+    if (own.includes(name)) return scenario;
+    return {
+      ...scenario,
+      protections: own.map((path) => scenario.protections.find((each) => path === `${name}/${each.name}`)),
+    };
   });
 }
 

@@ -66,7 +66,7 @@ export function printResults({ title, why, lesson, settings, protections, figure
   for (const { title, unavailable } of protections) if (unavailable) console.log(`Skipped: ${title}: ${unavailable}.`);
   console.log(`${wrap(settings)}\n${wrap(`Takeaway: ${lesson}`)}`);
   for (const result of results) {
-    for (const problem of problemsOf(result))
+    for (const problem of result.problems)
       console.log(`PROBLEM ${titleOf(result.protection, protections)}: ${problem}`);
   }
 }
@@ -77,13 +77,7 @@ function cell(value, { unit }) {
   return unit === undefined ? value : `${value}${unit.startsWith('/') ? '' : ' '}${unit}`;
 }
 
-const verdict = ({ faults }) => `${faults} ${faults > 0 ? '✗' : '✓'}`;
-
-function problemsOf({ ok, faults, problems }) {
-  if (ok) return [];
-  if (problems.length > 0) return problems;
-  return [faults > 0 ? 'the fault occurred despite the protection' : 'the expected race did not occur'];
-}
+const verdict = ({ faults, ok }) => `${faults} ${faults > 0 ? '✗' : ok ? '✓' : '?'}`;
 
 function wrap(text) {
   return text.replaceAll(new RegExp(`(.{1,${WIDTH}})( |$)`, 'g'), '$1\n').trimEnd();

@@ -1,7 +1,8 @@
-import { byId, make, write } from './dom.js';
+import { byId, isUsable, keepingFocus, make, write } from './dom.js';
 import { showPitfalls } from './pitfalls.js';
 import { send, showProblem } from './send.js';
 import { Stage } from './stage.js';
+import { onStoreChosen } from './store-select.js';
 import { Strategies } from './strategies.js';
 
 const stage = new Stage();
@@ -15,13 +16,22 @@ const links = [...document.querySelectorAll('nav a')];
 const chosen = () => (links.find(({ hash }) => hash === location.hash) ?? links[0]).hash.slice(1);
 const scenarioNow = () => state.scenarios.find(({ name }) => name === chosen());
 
+const change = (render) => keepingFocus(render, fallbackOf);
+
+function fallbackOf(control) {
+  const candidates = control.id === 'stop' ? ['all', 'stage'] : control.id === 'store' ? [] : ['stage'];
+  return candidates.map(byId).find(isUsable) ?? byId('waiting');
+}
+
 /** Runs strategies of the selected scenario. They continue if the user selects another scenario. */
 async function run(protections) {
   requested = true;
-  show();
+  change(show);
+  // On a phone, the buttons are far below the instances.
+  byId('instances').scrollIntoView({ block: 'nearest' });
   if ((await send('run', { scenario: chosen(), protections })) !== undefined) return;
   requested = false;
-  show();
+  change(show);
 }
 const strategies = new Strategies((protection) => run([protection]));
 
@@ -79,7 +89,7 @@ const ON = {
   },
   finished({ result }) {
     running = undefined;
-    stage.finished(result);
+    stage.finished(result, state.scenarios.find(({ name }) => name === result.scenario).fault);
     const others = state.results.filter(
       (each) => each.scenario !== result.scenario || each.protection !== result.protection,
     );
@@ -90,14 +100,19 @@ const ON = {
 const events = new EventSource('events');
 events.addEventListener('message', ({ data }) => {
   const event = JSON.parse(data);
-  if (!(event.type in ON)) return stage[event.type](event);
-  ON[event.type](event);
-  show();
+  change(() => {
+    if (!(event.type in ON)) return stage[event.type](event);
+    ON[event.type](event);
+    show();
+  });
 });
 events.addEventListener('error', () => showProblem('The demo is not responding. Restart it with npm start.'));
 events.addEventListener('open', () => showProblem(''));
 
-byId('store').addEventListener('change', ({ target }) => send('store', { name: target.value }));
+onStoreChosen(
+  () => state.store,
+  (name) => send('store', { name }),
+);
 byId('stop').addEventListener('click', () => send('stop'));
 byId('all').addEventListener('click', () => {
   const possible = scenarioNow().protections.filter(({ unavailable }) => unavailable === undefined);
@@ -106,6 +121,6 @@ byId('all').addEventListener('click', () => {
 window.addEventListener('hashchange', () => {
   // Only a lost connection concerns every scenario.
   if (events.readyState === EventSource.OPEN) showProblem('');
-  show();
+  change(show);
 });
 show();

@@ -22,11 +22,13 @@ function card({ name, title, damage, cure, code }) {
   const source = make('pre', { tabindex: '0', 'aria-label': `Code: ${title}` });
   showCode(source, code);
   button.addEventListener('click', async () => {
-    button.disabled = true;
+    if (button.ariaDisabled) return;
+    // `disabled` would drop the focus.
+    button.ariaDisabled = 'true';
     label('Running …');
     const response = await send(`pitfalls/${name}`);
     if (response !== undefined) showSides(sides, JSON.parse(response));
-    button.disabled = false;
+    button.ariaDisabled = null;
     label('Try it again');
   });
   const side = (heading, text, figures) => make('div', {}, make('h4', {}, heading), make('p', {}, text), figures);

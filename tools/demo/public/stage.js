@@ -9,6 +9,7 @@ export class Stage {
   #instances = new Map();
   #locks = new Map();
   #answeredBy = {};
+  #hasOpenRequests = false;
   /** Whether a run is in progress. */
   #runs = false;
   /** The scenario of the last run. */
@@ -34,9 +35,13 @@ export class Stage {
     this.#show();
   }
 
-  finished({ problems }) {
+  /** @param fault what the faults of its scenario are called */
+  finished({ faults, problems }, fault) {
+    this.step({ text: `The run has ended (${fault}: ${number(faults)})` });
     for (const problem of problems) this.#say(make('p', { class: 'log' }, `Unexpected: ${problem}`));
     this.#runs = false;
+    // The store is no longer polled.
+    this.#locks.clear();
     this.#show();
   }
 
@@ -57,6 +62,7 @@ export class Stage {
 
   requests({ sent, answered, answeredBy }) {
     this.#answeredBy = answeredBy;
+    this.#hasOpenRequests = answered < sent;
     byId('requests').hidden = sent === 0;
     Object.assign(byId('answered'), { max: Math.max(1, sent), value: answered });
     write(byId('answered-text'), `${number(answered)} of ${number(sent)} requests completed`);
@@ -87,7 +93,7 @@ export class Stage {
   #show() {
     const locks = [...this.#locks.values()];
     const instances = [...this.#instances.values()];
-    const paused = instances.filter(({ state }) => this.#runs && state === 'paused');
+    const paused = instances.filter(({ state }) => this.#hasOpenRequests && state === 'paused');
     write(
       byId('paused'),
       paused.length > 0 ? `Waiting for ${paused.map(({ name }) => `${name} (paused)`).join(', ')}` : '',

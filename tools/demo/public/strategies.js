@@ -94,7 +94,9 @@ function textOf(value, { unit }) {
   return unit === undefined ? number(value) : `${number(value)}${unit.startsWith('/') ? '' : ' '}${unit}`;
 }
 
+/** A run without faults proves nothing if it has not gone as planned. */
 function showVerdict(cell, result) {
-  cell.className = result === undefined ? '' : result.faults > 0 ? 'bad' : 'good';
-  write(cell, result === undefined ? '' : `${number(result.faults)} ${result.faults > 0 ? '✗' : '✓'}`);
+  const [mark, sign] = result?.faults > 0 ? ['bad', '✗'] : result?.problems.length === 0 ? ['good', '✓'] : ['', '?'];
+  cell.className = mark;
+  write(cell, result === undefined ? '' : `${number(result.faults)} ${sign}`);
 }

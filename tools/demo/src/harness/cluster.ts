@@ -32,6 +32,15 @@ export interface TickReport {
   readonly scheduledAt?: number;
 }
 
+/** An instance has acquired a lock. */
+export interface Acquisition {
+  readonly type: 'acquired';
+  readonly key: string;
+  readonly instance: string;
+  /** In ms since the epoch. */
+  readonly at: number;
+}
+
 /** The message that tells an instance which cron job to run, if any. */
 export interface JobSchedule {
   readonly job?: string;
@@ -45,6 +54,9 @@ export interface JobSchedule {
 export class Cluster {
   /** The most recent reports of all instances. */
   readonly tickReports: TickReport[] = [];
+  /** When each instance was killed or had stopped, in ms since the epoch. */
+  readonly exitTimes = new Map<string, number>();
+  onAcquired: ((acquisition: Acquisition) => void) | undefined;
   readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
   #started = 0;
   #port: number | undefined;
@@ -82,18 +94,27 @@ export class Cluster {
     this.#workers.set(name, { worker, state: 'starting' });
     this.#became(name, 'starting');
     worker.once('exit', () => this.#ended(name));
-    worker.on('message', (report: Omit<TickReport, 'instance'>) => {
-      if (this.tickReports.push({ ...report, instance: name }) > MAX_TICK_REPORTS) this.tickReports.shift();
+    worker.on('message', (report: Omit<TickReport, 'instance'> | Omit<Acquisition, 'instance'>) => {
+      if (report.type === 'acquired') this.onAcquired?.({ ...report, instance: name });
+      else if (this.tickReports.push({ ...report, instance: name }) > MAX_TICK_REPORTS) this.tickReports.shift();
     });
-    for (const output of [worker.process.stdout!, worker.process.stderr!]) {
-      createInterface({ input: output }).on('line', (text) => this.report({ type: 'log', instance: name, text }));
-    }
+    let reason: string | undefined;
+    const outputs = [worker.process.stdout!, worker.process.stderr!].map((input) =>
+      createInterface({ input }).on('line', (text) => {
+        // What Node.js prints for an uncaught error, between the source line and the stack.
+        reason ??= /^\w*(?:Error|Exception|error)\b.*: .*/.exec(text)?.[0];
+        this.report({ type: 'log', instance: name, text });
+      }),
+    );
     const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(
       (cause: unknown) => {
         throw new Error(`${name} did not start listening within ${START_TIMEOUT_MS / 1_000} s`, { cause });
       },
     );
-    const exited = once(worker, 'exit').then(() => Promise.reject(new Error(`${name} exited during start-up`)));
+    const exited = Promise.all([once(worker, 'exit'), ...outputs.map((output) => once(output, 'close'))]).then(() => {
+      const { exitCode, signalCode } = worker.process;
+      throw new Error(`${name} exited during start-up: ${reason ?? signalCode ?? `exit status ${exitCode}`}`);
+    });
     const [{ port }] = (await Promise.race([listening, exited])) as [{ port: number }];
     this.#port = port;
     this.#sendSchedule(worker);
@@ -119,9 +140,10 @@ export class Cluster {
 
   /**
    * Pauses an instance between its writes. During a write it would keep the SQLite file locked, and block all other
-   * instances.
+   * instances. Does nothing unless the instance is running.
    */
   pause(name: string): void {
+    if (this.#workers.get(name)?.state !== 'running') return;
     withWriteLocks(this.sqliteFiles, () => {
       this.#worker(name).process.kill('SIGSTOP');
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SIGNAL_DELIVERY_MS);
@@ -146,8 +168,10 @@ export class Cluster {
   }
 
   async #end(name: string, state: InstanceState, signal: NodeJS.Signals): Promise<void> {
+    // A visitor may have killed it first.
+    if (this.exitTimes.has(name) && !this.#workers.has(name)) return;
     const worker = this.#worker(name);
-    this.#became(name, state);
+    if (!this.exitTimes.has(name)) this.#became(name, state);
     const exited = once(worker, 'exit');
     worker.process.kill(signal);
     await exited;
@@ -169,6 +193,7 @@ export class Cluster {
   #became(name: string, state: InstanceState): Instance {
     const entry = this.#workers.get(name)!;
     entry.state = state;
+    if (state === 'killed' || state === 'stopped') this.exitTimes.set(name, Date.now());
     const instance = { name, state, pid: entry.worker.process.pid! };
     this.report({ type: 'instance', ...instance });
     return instance;

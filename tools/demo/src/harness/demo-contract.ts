@@ -55,9 +55,9 @@ export interface RunResult {
   readonly figures: Readonly<Record<string, number>>;
   /** The number of faults: see {@link Scenario.fault}. */
   readonly faults: number;
-  /** Other anomalies, such as an order whose buyer got no confirmation. */
+  /** What was not expected, such as an order whose buyer got no confirmation, or a fault despite the protection. */
   readonly problems: readonly string[];
-  /** Whether there are no problems, and the fault was seen if, and only if, it was expected. */
+  /** Whether there are no problems. */
   readonly ok: boolean;
   readonly seconds: number;
 }
@@ -77,7 +77,7 @@ export interface Instance {
 export type DemoEvent =
   | { readonly type: 'started'; readonly scenario: ScenarioName; readonly protection: string }
   | ({ readonly type: 'instance' } & Instance)
-  /** A description of the current step, such as "instance-2 holds the lock and is killed". */
+  /** Something that has happened in this run, such as "instance-2 is killed". */
   | { readonly type: 'step'; readonly text: string }
   /** A warning or error that an instance logged. Some scenarios are expected to log a lost lock. */
   | { readonly type: 'log'; readonly instance: string; readonly text: string }

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import 'reflect-metadata';
 import { Database, SCHEMA } from '../../../../sample-app/src/database/database.js';
 import { keepsJobProgress, lockOptions } from '../instance/lock-options.js';
+import { UNCONSTRAINED_TABLE } from '../instance/unconstrained-shipment.repository.js';
 import { Cluster } from './cluster.js';
 import type { Demo, DemoEvent, DemoSettings } from './demo-contract.js';
 import { Partner } from './partner.js';
@@ -51,6 +52,7 @@ async function openParts(
   onEnd(() => db.destroy());
   await db.onModuleInit();
   if (db.dialect === 'postgres') onEnd(() => db.run(`DROP SCHEMA ${SCHEMA} CASCADE`));
+  await db.run(UNCONSTRAINED_TABLE);
 
   const observer = await NestFactory.createApplicationContext(LockModule.forRoot(lockOptions(locks, 'demo')), {
     logger: false,

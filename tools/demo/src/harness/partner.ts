@@ -1,19 +1,24 @@
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-/** A pending request from an instance. */
+/** A request from an instance, which waits until the scenario answers it. */
 export interface PartnerCall {
   readonly instance: string;
   answer(): void;
 }
 
-/** The mock partner service of the settlement scenario. It responds only when the scenario tells it to. */
+/**
+ * The mock of the remote services that check an address and prepare a voucher. The path of a request is its subject:
+ * the order or the account. One that no scenario listens for, as from a run that was stopped, is answered at once.
+ */
 export class Partner {
-  readonly #calls: PartnerCall[] = [];
+  readonly #calls = new EventEmitter();
+  readonly #unanswered = new Set<ServerResponse>();
   readonly #server = createServer((request, response) => {
-    this.#calls.push({ instance: request.headers['user-agent'] ?? '?', answer: () => answer(response) });
-    this.#server.emit('call');
+    this.#unanswered.add(response);
+    const call: PartnerCall = { instance: request.headers['user-agent'] ?? '?', answer: () => this.#answer(response) };
+    if (!this.#calls.emit(request.url!, call)) call.answer();
   });
 
   async listen(): Promise<string> {
@@ -22,15 +27,21 @@ export class Partner {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  /** Waits for the next call. */
-  async nextCall(signal: AbortSignal): Promise<PartnerCall> {
-    while (this.#calls.length === 0) await once(this.#server, 'call', { signal });
-    return this.#calls.shift()!;
+  /** Passes each call about a subject to `listener`, until the run ends. */
+  onCall(subject: string, listener: (call: PartnerCall) => void): void {
+    this.#calls.on(`/${subject}`, listener);
   }
 
-  /** Responds to all requests that no scenario has taken. */
+  /** Waits for the next call about a subject. */
+  async nextCall(subject: string, signal: AbortSignal): Promise<PartnerCall> {
+    const [call] = (await once(this.#calls, `/${subject}`, { signal })) as [PartnerCall];
+    return call;
+  }
+
+  /** Removes the listeners, and answers all calls. */
   reset(): void {
-    for (const call of this.#calls.splice(0)) call.answer();
+    this.#calls.removeAllListeners();
+    for (const response of this.#unanswered) this.#answer(response);
   }
 
   close(): void {
@@ -38,8 +49,8 @@ export class Partner {
     this.#server.close();
     this.#server.closeAllConnections();
   }
-}
 
-function answer(response: ServerResponse): void {
-  response.end('{}');
+  #answer(response: ServerResponse): void {
+    if (this.#unanswered.delete(response)) response.end('{}');
+  }
 }

@@ -34,7 +34,7 @@ export interface Run {
   readonly partner: Partner;
   readonly quick: boolean;
   readonly signal: AbortSignal;
-  /** Reports the current step. */
+  /** Reports what the scenario has done or observed. The harness itself reports what happens to the instances. */
   step(text: string): void;
   /** Reports changes to these locks and values during the run. */
   watch(subject: Watched): void;

@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { post } from './client.js';
 import { canPause, type Cluster } from './cluster.js';
 import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo-contract.js';
+import { Narrator } from './narrator.js';
 import type { Partner } from './partner.js';
 import type { Outcome, Play, Run } from './play.js';
 import { Reporter } from './reporter.js';
@@ -82,18 +83,36 @@ export class PlayedDemo implements Demo {
   }
 
   async #run(play: Play, { name, faultExpected }: Protection, signal?: AbortSignal): Promise<RunResult> {
-    this.parts.report({ type: 'started', scenario: play.name, protection: name });
-    await this.#fillCluster();
-    const start = performance.now();
-    const { figures, faults, problems = [] } = await this.#play(play, name, signal);
-    const ok = problems.length === 0 && faults > 0 === faultExpected;
-    const seconds = Number(((performance.now() - start) / 1_000).toFixed(2));
-    const result = { scenario: play.name, protection: name, figures, faults, problems, ok, seconds };
-    this.parts.report({ type: 'finished', result });
-    return result;
+    const { report, cluster } = this.parts;
+    report({ type: 'started', scenario: play.name, protection: name });
+    const narrator = new Narrator((text) => report({ type: 'step', text }));
+    const stopNarrating = this.listen((event) => event.type === 'instance' && narrator.onInstance(event));
+    cluster.onAcquired = (acquisition) => narrator.onAcquired(acquisition);
+    try {
+      await this.#fillCluster();
+      const start = performance.now();
+      const { figures, faults, problems: others = [] } = await this.#play(play, name, narrator, signal);
+      const surprise = faults > 0 ? 'a fault occurred despite the protection' : 'the expected fault did not occur';
+      const problems = faults > 0 === faultExpected ? others : [...others, surprise];
+      const seconds = Number(((performance.now() - start) / 1_000).toFixed(2));
+      const result = {
+        scenario: play.name,
+        protection: name,
+        figures,
+        faults,
+        problems,
+        ok: problems.length === 0,
+        seconds,
+      };
+      report({ type: 'finished', result });
+      return result;
+    } finally {
+      stopNarrating();
+      cluster.onAcquired = undefined;
+    }
   }
 
-  async #play(play: Play, protection: string, given?: AbortSignal): Promise<Outcome> {
+  async #play(play: Play, protection: string, narrator: Narrator, given?: AbortSignal): Promise<Outcome> {
     const { report, cluster, locks } = this.parts;
     const end = new AbortController();
     const tooLong = new Error(`${play.name}, ${protection}: the run did not end within ${RUN_TIMEOUT_MS / 1_000} s`);
@@ -101,7 +120,7 @@ export class PlayedDemo implements Demo {
     const signal = AbortSignal.any([end.signal, this.#closed.signal, ...(given ? [given] : [])]);
     // Every request in flight listens to it.
     setMaxListeners(Infinity, signal);
-    const reporter = new Reporter(locks, report);
+    const reporter = new Reporter(locks, narrator, report);
     // Without instances, the run would wait forever for responses and ticks.
     const ignore = this.listen(({ type }) => {
       const gone = cluster.instances.every(({ state }) => state === 'killed' || state === 'stopped');
@@ -110,7 +129,10 @@ export class PlayedDemo implements Demo {
     const run: Run = {
       ...this.parts,
       signal,
-      step: (text) => report({ type: 'step', text }),
+      step: (text) => {
+        // A response can still arrive after the run has ended.
+        if (!signal.aborted) report({ type: 'step', text });
+      },
       watch: (watched) => reporter.watch(watched),
       post: (path, body, acceptTimeout) => {
         const answer = reporter.count(post(`${cluster.url}/${path}`, body, { acceptTimeout, signal }));
@@ -129,8 +151,8 @@ export class PlayedDemo implements Demo {
       ignore();
       // Cancel whatever is still running after an error.
       end.abort();
-      await reporter.end();
       this.parts.partner.reset();
+      await reporter.end();
     }
   }
 

@@ -2,6 +2,7 @@ import type { LockService } from 'nestjs-distributed-lock';
 import { setInterval } from 'node:timers/promises';
 import type { FinalReply } from './client.js';
 import type { DemoEvent } from './demo-contract.js';
+import type { Narrator } from './narrator.js';
 import type { Watched } from './play.js';
 
 const POLL_INTERVAL_MS = 100;
@@ -18,6 +19,7 @@ export class Reporter {
 
   constructor(
     private readonly locks: LockService,
+    private readonly narrator: Narrator,
     private readonly report: (event: DemoEvent) => void,
   ) {
     this.#polling = this.#pollUntilEnded();
@@ -67,11 +69,15 @@ export class Reporter {
   }
 
   async #pollLock(key: string): Promise<void> {
+    const onHolder = this.narrator.beforeInspection(key);
     // A paused instance may block the store for a while.
     const found = await this.locks.inspect(key).catch(() => null);
     // A strategy without a lock must not appear to have a free one.
     if (found === null || (found === undefined && !this.#last.has(key))) return;
+    // Redis has reserved the key for a waiter, whose name it does not know yet.
+    if (found !== undefined && found.holder === undefined) return;
     const { holder = null, fencingToken, waiters = 0 } = found ?? {};
+    if (holder !== null) onHolder(holder);
     this.#reportIfChanged(key, { type: 'lock', key, holder, fencingToken: fencingToken?.toString() ?? null, waiters });
   }
 

@@ -12,6 +12,7 @@ import { FlawedCallbackController } from './flawed-callback.controller.js';
 import { FlawedPointsController } from './flawed-points.controller.js';
 import { FlawedReportService } from './flawed-report.service.js';
 import { FlawedSaleController } from './flawed-sale.controller.js';
+import { UnconstrainedShipmentRepository } from './unconstrained-shipment.repository.js';
 
 /** The features of the sample application with some or all of their protection removed. Do not copy this code. */
 @Module({
@@ -25,6 +26,7 @@ import { FlawedSaleController } from './flawed-sale.controller.js';
     StockRepository,
     AddressService,
     ShipmentRepository,
+    UnconstrainedShipmentRepository,
     AccountRepository,
     PartnerService,
   ],

@@ -3,10 +3,12 @@ import { ConsoleLogger } from '@nestjs/common';
 import { SchedulerRegistry } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import type { NextFunction, Request, Response } from 'express';
+import { LockService } from 'nestjs-distributed-lock';
 import { AppModule } from '../../../../sample-app/src/app.module.js';
 import { BillingService } from '../../../../sample-app/src/cluster-cron/billing.service.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
+import { AddressService } from '../../../../sample-app/src/payment-callback/address.service.js';
 import { SignatureGuard } from '../../../../sample-app/src/payment-callback/signature.guard.js';
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
@@ -15,19 +17,19 @@ import { controlJobs, reportTimers, TickReportingRepository } from './tick-repor
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
 
-/** Lets the scenario decide when the partner responds. */
-const partner: PartnerService = {
-  async prepareVoucher() {
-    await fetch(PARTNER_URL, { method: 'POST', headers: { 'user-agent': INSTANCE } });
-  },
-};
+/** Lets the scenario see the calls of a remote service, and decide when it responds. */
+async function callPartner(subject: string): Promise<void> {
+  await fetch(`${PARTNER_URL}/${encodeURIComponent(subject)}`, { method: 'POST', headers: { 'user-agent': INSTANCE } });
+}
 
 const builder = Test.createTestingModule({ imports: [AppModule, FlawedModule] })
   .setLogger(new ConsoleLogger({ logLevels: ['error', 'warn'] }))
   .overrideProvider(LockConfigService)
   .useValue({ createLockOptions: () => lockOptions(LOCKS, INSTANCE) })
   .overrideProvider(PartnerService)
-  .useValue(partner)
+  .useValue({ prepareVoucher: callPartner } satisfies PartnerService)
+  .overrideProvider(AddressService)
+  .useValue({ check: callPartner } satisfies AddressService)
   .overrideProvider(JobRunRepository)
   .useClass(TickReportingRepository)
   // The scenarios compare the layers behind the guard, and send unsigned notices to each of them.
@@ -41,6 +43,10 @@ app.use((_request: Request, response: Response, next: NextFunction) => {
   response.setHeader('X-Instance', INSTANCE);
   next();
 });
+// The callback ignores the error of a channel that the harness has closed.
+app
+  .get(LockService)
+  .on('acquired', ({ key }) => process.send?.({ type: 'acquired', key, at: Date.now() }, () => undefined));
 controlJobs(app.get(SchedulerRegistry));
 await app.init();
 reportTimers(app.get(SchedulerRegistry));

@@ -5,17 +5,15 @@ import type { Demo, DemoEvent, RunResult, ScenarioName } from '../harness/demo-c
 import { openDemo } from '../harness/open-demo.js';
 import type { PageEvent, PageSettings, PageState } from './page-contract.js';
 import { shownLog } from './shown-log.js';
-import { Takeovers } from './takeovers.js';
 
 const INSTANCES = 3;
 
 /** The server-side state of the page: the open demo, its events and its results. */
 export class Stage {
   readonly #liveEvents = new Subject<PageEvent>();
-  /** The events of the last run, replayed to tabs that connect later. */
-  #past: DemoEvent[] = [];
+  /** The events of the last run, or the reason why the store has not opened, replayed to tabs that connect later. */
+  #past: PageEvent[] = [];
   #results: RunResult[] = [];
-  #takeovers = new Takeovers();
   #demo: Demo | undefined;
   /** Aborts the runs in progress. */
   #end: AbortController | undefined;
@@ -130,7 +128,7 @@ export class Stage {
     this.stop();
     const demo = this.#demo;
     this.#demo = undefined;
-    [this.#past, this.#results, this.#takeovers] = [[], [], new Takeovers()];
+    [this.#past, this.#results] = [[], []];
     await demo?.close();
   }
 
@@ -140,22 +138,22 @@ export class Stage {
     try {
       await work();
     } catch (error) {
-      this.#fail(error);
+      this.#past = [this.#fail(error)];
     } finally {
       this.#waiting = null;
       this.#liveEvents.next(this.state);
     }
   }
 
-  #fail(error: unknown): void {
+  #fail(error: unknown): PageEvent {
     console.error(error);
     const text = error instanceof LockException ? error.detail : (error as Error).message;
-    this.#liveEvents.next({ type: 'failed', text });
+    const event = { type: 'failed', text } as const;
+    this.#liveEvents.next(event);
+    return event;
   }
 
   #seen(happened: DemoEvent): void {
-    const takeover = this.#takeovers.after(happened);
-    if (takeover !== undefined) this.#show({ type: 'step', text: takeover });
     const event = happened.type === 'log' ? shownLog(happened) : happened;
     if (event !== undefined) this.#show(event);
   }

@@ -4,6 +4,7 @@ import type { JobRun } from '../../../../sample-app/src/cluster-cron/job-run.rep
 import type { Cluster, TickReport } from '../harness/cluster.js';
 import { settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
+import { maxConcurrency } from './concurrency.js';
 
 const TICK_MS = 1_000;
 const TICKS = 3;
@@ -79,22 +80,13 @@ const JOBS: Readonly<Record<string, string>> = {
   durable: 'billing',
 };
 
-interface Disruption {
-  readonly description: string;
-  apply(cluster: Cluster, instance: string): unknown;
-}
+type Disruption = (cluster: Cluster, instance: string) => unknown;
 
 // An instance that exits is replaced, as an orchestrator would do.
 const DISRUPTIONS: Readonly<Record<string, Disruption>> = {
-  'instance-killed': {
-    description: 'killed',
-    apply: (cluster, name) => cluster.kill(name).then(() => cluster.start()),
-  },
-  'instance-paused': { description: 'paused', apply: (cluster, name) => cluster.pause(name) },
-  'instance-stopped': {
-    description: 'shut down gracefully',
-    apply: (cluster, name) => cluster.stop(name).then(() => cluster.start()),
-  },
+  'instance-killed': (cluster, name) => cluster.kill(name).then(() => cluster.start()),
+  'instance-paused': (cluster, name) => cluster.pause(name),
+  'instance-stopped': (cluster, name) => cluster.stop(name).then(() => cluster.start()),
 };
 
 /** Observes a few ticks. */
@@ -109,7 +101,7 @@ async function regularTicks(run: Run, job: string, period: Period): Promise<Outc
   if (job !== SLOW_JOB) return oneRunPerTick(run, job, period);
   // The last run must not extend into the next strategy.
   while (await run.locks.inspect(job)) await setTimeout(20, undefined, { signal: run.signal });
-  const atOnce = maxConcurrency(await jobRuns(run, job, period));
+  const atOnce = maxConcurrency(await jobRuns(run, job, period), run.cluster);
   const { ticks, runs, missed } = countTicks(reportsOf(run, job, period));
   // This job skips ticks on purpose.
   return { figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 }, faults: Math.max(0, atOnce - 1) };
@@ -119,13 +111,12 @@ async function regularTicks(run: Run, job: string, period: Period): Promise<Outc
 async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Disruption): Promise<Outcome> {
   const { instance: owner, started } = await betweenRuns(run, job);
   period.from = tickOf(started);
-  run.step(`${owner} ran the last tick and is ${disrupt.description}`);
+  run.step(`${owner} ran the last tick`);
   await Promise.all([
-    disrupt.apply(run.cluster, owner),
-    nextRun(run, job, owner).then((next) => run.step(`${next.instance} runs the next tick`)),
+    disrupt(run.cluster, owner),
+    nextRun(run, job, owner).then((next) => run.step(`${next.instance} has started a run`)),
   ]);
   if (run.cluster.instances.some(({ name }) => name === owner)) {
-    run.step(`${owner} resumes`);
     run.cluster.resume(owner);
     await setTimeout(TICK_MS, undefined, { signal: run.signal });
   }
@@ -140,7 +131,7 @@ async function ticksAroundOutage(run: Run, job: string, period: Period): Promise
   period.from = (await reportSince(run, job, 'completed', Date.now())).scheduledAt!;
   cluster.schedule(job, { stalls: true });
   const { instance } = await reportSince(run, job, 'stalled', period.from);
-  run.step(`${instance} has added an invoice. Before its run completes, all instances are killed`);
+  run.step(`${instance} has added an invoice, but its run has not completed`);
   const killedAt = Date.now();
   const names = cluster.instances.map(({ name }) => name);
   // The new ones are forked first, because the harness ends a run that has no instances.
@@ -149,17 +140,14 @@ async function ticksAroundOutage(run: Run, job: string, period: Period): Promise
   await replaced;
   await setTimeout(Math.max(0, killedAt + OUTAGE_TICKS * TICK_MS - Date.now()), undefined, { signal });
 
-  run.step(`New instances schedule the job after ${Math.round((Date.now() - killedAt) / 1_000)} s`);
   cluster.schedule(job);
+  run.step(`New instances schedule the job after ${Math.round((Date.now() - killedAt) / 1_000)} s`);
   // A durable job runs its ticks in order, so none before this one is outstanding.
   period.until = (await reportSince(run, job, 'completed', Date.now())).scheduledAt! + TICK_MS;
   const { ticks, runs, skipped, lost, extra } = countScheduled(reportsFor(run, job), period);
   const invoices = await countInvoices(run, period);
   run.step(`${ticks - lost} of ${ticks} ticks have completed, and ${runs} runs have added ${invoices} invoices`);
-  const history = await jobRuns(run, job, { from: period.from, until: Infinity });
-  const atOnce = maxConcurrency(
-    history.map((each) => (names.includes(each.instance) ? { ...each, ended: each.ended ?? killedAt } : each)),
-  );
+  const atOnce = maxConcurrency(await jobRuns(run, job, { from: period.from, until: Infinity }), cluster);
   return { figures: { ticks, runs, atOnce, skipped, deduplicated: runs - invoices }, faults: lost + extra };
 }
 
@@ -268,18 +256,11 @@ async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: s
   const count = (): ReturnType<typeof countTicks> => countTicks(reportsOf(run, job, period), takenOut);
   const deadline = Date.now() + RUN_TIMEOUT_MS;
   while (count().missed.length > 0 && Date.now() < deadline) await setTimeout(20, undefined, { signal: run.signal });
-  const atOnce = maxConcurrency(await jobRuns(run, job, period));
+  const atOnce = maxConcurrency(await jobRuns(run, job, period), run.cluster);
   const { ticks, runs, extra, missed } = count();
   return {
     figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 },
     faults: missed.length + extra,
     problems: ticks === 0 ? ['no tick was observed'] : [],
   };
-}
-
-/** Returns the maximum number of concurrent runs. */
-function maxConcurrency(runs: readonly JobRun[]): number {
-  const during = (moment: number): number =>
-    runs.filter(({ started, ended }) => started <= moment && (ended ?? Infinity) > moment).length;
-  return Math.max(0, ...runs.map(({ started }) => during(started)));
 }

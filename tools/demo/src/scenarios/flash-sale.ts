@@ -123,7 +123,7 @@ async function killHolder(run: Run, key: string): Promise<boolean> {
       // The lock changes holders within milliseconds, so pause the holder and check again before killing it.
       run.cluster.pause(holder);
       if ((await holderOf(run, key)) === holder) {
-        run.step(`${holder} holds the lock and is killed`);
+        run.step(`${holder} holds the lock`);
         await run.cluster.kill(holder);
         await run.cluster.start();
         return true;

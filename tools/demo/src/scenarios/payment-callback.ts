@@ -1,96 +1,133 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
+import { setTimeout } from 'node:timers/promises';
 import type { Outcome as Found } from '../../../../sample-app/src/payment-callback/notice.dto.js';
 import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
 
-/** The route of each strategy, and whether the unique index exists. */
-const STRATEGIES: Readonly<Record<string, readonly [route: string, constraint: boolean]>> = {
-  unprotected: ['unprotected', false],
-  'without-lock': ['without-lock', true],
-  'without-record': ['without-record', true],
-  'without-constraint': ['', false],
-  'all-layers': ['', true],
+const BURST = 12;
+const ADDRESS_CHECK_MS = 100;
+
+const STRATEGIES: Readonly<Record<string, readonly [route: string, table: string]>> = {
+  unprotected: ['unprotected', 'unconstrained_shipment'],
+  'without-lock': ['without-lock', 'shipment'],
+  'without-record': ['without-record', 'shipment'],
+  'without-constraint': ['without-constraint', 'unconstrained_shipment'],
+  'all-layers': ['', 'shipment'],
 };
 
 export const paymentCallback: Play = {
   name: 'payment-callback',
-  title: 'Payment callback: 13 notices for one paid order',
-  why: 'The payment provider delivers its notice to several instances at once. Each of them finds an unshipped order and ships it.',
+  title: 'Payment callback: three orders, and three ways to ship one too many',
+  why: `The provider sends a burst of ${BURST} notices for the first order. It redelivers the notices of the second after the customer has cancelled. The third is shipped manually while its notice is being handled.`,
   lesson:
-    'Use all three layers: the lock serializes the notices, the idempotency record detects a redelivery, and the unique constraint holds if both fail.',
+    'Use all three layers, because each stops what the other two let through. The lock keeps concurrent notices from repeating the work, the idempotency record recognizes a notice whose effect is gone, and the unique constraint stops a writer that takes no lock.',
   protections: [
     { name: 'unprotected', title: 'no protection', faultExpected: true },
-    { name: 'without-lock', title: 'record and constraint', faultExpected: false },
-    { name: 'without-record', title: 'lock and constraint', faultExpected: false },
-    { name: 'without-constraint', title: 'lock and record', faultExpected: false },
+    { name: 'without-lock', title: 'without the lock', faultExpected: true },
+    { name: 'without-record', title: 'without the record', faultExpected: true },
+    { name: 'without-constraint', title: 'without the constraint', faultExpected: true },
     { name: 'all-layers', title: 'all three layers', faultExpected: false },
   ],
-  fault: 'extra shipments',
-  settings: settings('an address check takes 100 ms'),
+  fault: 'faults',
+  settings: `${settings(`an address check takes ${ADDRESS_CHECK_MS} ms`)} A fault is a shipment too many, or a check too many in the burst, because the shop pays for each.`,
   figures: [
-    { name: 'shipments', title: 'shipments' },
-    { name: 'foundShipped', title: 'already shipped' },
-    { name: 'noticeKnown', title: 'duplicate notice' },
-    { name: 'refused', title: 'unique violation' },
+    { name: 'checks', title: 'extra address checks' },
+    { name: 'burst', title: 'burst duplicates' },
+    { name: 'cancelled', title: 'cancelled but shipped' },
+    { name: 'manual', title: 'manual duplicates' },
   ],
 
   async play(run, protection) {
-    const [route, constraint] = STRATEGIES[protection]!;
-    await setConstraint(run, constraint);
-    const orderId = `order-${randomUUID().slice(0, 8)}`;
+    const orders = [1, 2, 3].map(() => new Order(run, ...STRATEGIES[protection]!));
+    const [first, second, third] = orders as [Order, Order, Order];
     run.watch({
-      locks: [`order:${orderId}`],
-      data: async () => ({ shipments: await shipmentsOf(run, orderId) }),
+      locks: orders.map(({ id }) => `order:${id}`),
+      data: async () => ({
+        'address checks': orders.reduce((sum, { checks }) => sum + checks, 0),
+        shipments: (await first.shipments()) + (await second.shipments()) + (await third.shipments()),
+      }),
     });
 
-    run.step('The provider sends 12 notices at once: two IDs, six times each');
+    run.step(`Order 1: the provider sends ${BURST} notices at once, under two IDs`);
     const ids = [randomUUID(), randomUUID()];
-    const send = async (id: string): Promise<Found> => {
-      const { body } = await run.post(`payment-callback/${route}`, { id, orderId });
-      return (JSON.parse(body) as { outcome: Found }).outcome;
-    };
-    const outcomes = await Promise.all(Array.from({ length: 12 }, (_, index) => send(ids[index % 2]!)));
-    run.step('The provider redelivers one notice later');
-    outcomes.push(await send(ids[0]!));
+    const outcomes = await Promise.all(Array.from({ length: BURST }, (_, index) => first.notify(ids[index % 2])));
+    const shipped = await first.shipments();
+    run.step(`Order 1: address checks: ${first.checks}, shipments: ${shipped}`);
 
-    const shipments = await shipmentsOf(run, orderId);
-    const count = (outcome: Found): number => outcomes.filter((each) => each === outcome).length;
+    const notices = [randomUUID(), randomUUID()];
+    const deliver = async (): Promise<string> =>
+      `"${await second.notify(notices[0])}" and "${await second.notify(notices[1])}"`;
+    run.step(`Order 2: the outcomes of its two notices are ${await deliver()}`);
+    await second.cancel();
+    run.step('Order 2: the customer has cancelled, and the shipment is deleted');
+    run.step(`Order 2: the outcomes of their redeliveries are ${await deliver()}`);
+
+    third.duringCheck = async (instance) => {
+      if (!(await third.shipManually())) return;
+      run.step(`Order 3: while ${instance} checks the address, support has shipped it without the lock`);
+    };
+    run.step(`Order 3: the outcome of its notice is "${await third.notify()}"`);
+
+    const figures = {
+      checks: first.checks - 1,
+      burst: shipped - 1,
+      cancelled: await second.shipments(),
+      manual: (await third.shipments()) - 1,
+    };
+    const isComplete = figures.burst >= 0 && figures.manual >= 0 && !outcomes.includes(undefined);
     return {
-      figures: {
-        shipments,
-        foundShipped: count('already shipped'),
-        noticeKnown: count('duplicate notice'),
-        refused: count('refused by the constraint'),
-      },
-      faults: Math.max(0, shipments - 1),
-      problems: [...problemsOf(protection, outcomes)],
+      figures,
+      faults: Object.values(figures).reduce((sum, count) => sum + Math.max(0, count), 0),
+      problems: isComplete ? [] : ['a notice has failed, or a paid order was not shipped'],
     };
   },
 };
 
-/**
- * Checks that each layer took effect. The shipment count alone would not show that, because the other layers
- * compensate.
- */
-function* problemsOf(protection: string, outcomes: readonly Found[]): Generator<string> {
-  if (!outcomes.includes('shipped')) yield 'the order was not shipped';
-  if (protection === 'unprotected') return;
-  const met = outcomes.includes('duplicate notice') || outcomes.includes('refused by the constraint');
-  if (protection !== 'without-lock' && met) yield 'notices overlapped despite the lock';
-  if (protection === 'without-lock' && !outcomes.includes('duplicate notice')) yield 'the record detected no duplicate';
-}
+/** A paid order, with what the provider, the customer and support do to it. */
+class Order {
+  readonly id = `order-${randomUUID().slice(0, 8)}`;
+  /** The number of requests that the address service has received for it. */
+  checks = 0;
+  /** The address service responds when this has finished. */
+  duringCheck = (_instance: string): Promise<void> => setTimeout(ADDRESS_CHECK_MS);
 
-async function setConstraint({ db }: Run, wanted: boolean): Promise<void> {
-  await sql`DELETE FROM shipment`.execute(db);
-  await (
-    wanted
-      ? sql`CREATE UNIQUE INDEX IF NOT EXISTS one_shipment_per_order ON shipment (order_id)`
-      : sql`DROP INDEX IF EXISTS one_shipment_per_order`
-  ).execute(db);
-}
+  constructor(
+    private readonly run: Run,
+    private readonly route: string,
+    private readonly table: string,
+  ) {
+    run.partner.onCall(this.id, (call) => {
+      this.checks += 1;
+      void this.duringCheck(call.instance)
+        .catch(console.error)
+        .then(() => call.answer());
+    });
+  }
 
-async function shipmentsOf({ db }: Run, orderId: string): Promise<number> {
-  const { rows } = await sql`SELECT id FROM shipment WHERE order_id = ${orderId}`.execute(db);
-  return rows.length;
+  /** Delivers a notice. Returns `undefined` if the request has failed. */
+  async notify(id: string = randomUUID()): Promise<Found | undefined> {
+    const { body } = await this.run.post(`payment-callback/${this.route}`, { id, orderId: this.id });
+    return (JSON.parse(body) as { outcome?: Found }).outcome;
+  }
+
+  async cancel(): Promise<void> {
+    await sql`DELETE FROM ${sql.table(this.table)} WHERE order_id = ${this.id}`.execute(this.run.db);
+  }
+
+  /** Ships the order unless it has a shipment, and returns whether it has done so. */
+  async shipManually(): Promise<boolean> {
+    if ((await this.shipments()) > 0) return false;
+    await sql`INSERT INTO ${sql.table(this.table)} (id, order_id) VALUES (${randomUUID()}, ${this.id})`.execute(
+      this.run.db,
+    );
+    return true;
+  }
+
+  async shipments(): Promise<number> {
+    const { rows } = await sql`SELECT id FROM ${sql.table(this.table)} WHERE order_id = ${this.id}`.execute(
+      this.run.db,
+    );
+    return rows.length;
+  }
 }

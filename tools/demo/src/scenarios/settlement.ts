@@ -1,8 +1,10 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
+import type { FinalReply } from '../harness/client.js';
 import type { PartnerCall } from '../harness/partner.js';
 import { LOCK_TTL_MS, settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
+import { maxConcurrency } from './concurrency.js';
 
 const SETTLEMENTS: Readonly<Record<string, Settlement>> = {
   'fixed-ttl': { route: 'settlements/fixed-ttl', overlaps: true },
@@ -57,62 +59,66 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
     locks: [`account:${account}`],
     data: async () => ({ vouchers: await vouchersOf(run, account) }),
   });
-  const settle = (acceptTimeout?: number) => run.post(`points/${route}/${account}`, {}, acceptTimeout);
+  // A holder is at work from its call of the partner until its response.
+  const holders: { instance: string; started: number; ended: number | null }[] = [];
+  run.partner.onCall(account, ({ instance }) => {
+    holders.push({ instance, started: Date.now(), ended: null });
+    run.step(`${instance} has read the points, and waits for the partner`);
+  });
+  const settle = async (acceptTimeout?: number): Promise<FinalReply> => {
+    const reply = await run.post(`points/${route}/${account}`, {}, acceptTimeout);
+    const holder = holders.find(({ instance, ended }) => instance === reply.instance && ended === null);
+    if (holder) holder.ended = Date.now();
+    run.step(`${reply.instance} ${endOf(reply, holder !== undefined)}`);
+    return reply;
+  };
 
   const first = settle();
-  const call = await run.partner.nextCall(run.signal);
-  run.step(`${call.instance} settles the account and waits for the partner`);
-  if (pause) {
-    run.cluster.pause(call.instance);
-    run.step(`${call.instance} is paused`);
-  }
+  // An aborted run does not await it.
+  first.catch(() => undefined);
+  const call = await run.partner.nextCall(account, run.signal);
+  if (pause) run.cluster.pause(call.instance);
   const second = settle(pause ? ACCEPT_TIMEOUT_MS : undefined);
-  const other = await secondCall(run, overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS);
-  if (other) run.step(`${other.instance} settles it too: the lock of ${call.instance} has expired`);
-  // A visitor of the page may have killed the first holder.
-  const isAlive = run.cluster.instances.some(({ name }) => name === call.instance);
+  second.catch(() => undefined);
+  const other = await secondCall(run, account, overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS);
   // The request of a killed instance is retried, and calls the partner again.
-  answerAll(run).catch(() => undefined);
+  run.partner.onCall(account, (further) => further.answer());
   call.answer();
   if (pause) {
     // The stale holder writes between its successor's read and write, where only the token stored at the read stops it.
     run.cluster.resume(call.instance);
-    run.step(`${call.instance} resumes and attempts its late write`);
-    await first;
+    if (!run.cluster.exitTimes.has(call.instance)) await first;
   }
   other?.answer();
   const answers = await Promise.all([first, second]);
 
   const vouchers = await vouchersOf(run, account);
+  const atOnce = maxConcurrency(holders, run.cluster);
   return {
-    figures: {
-      atOnce: other && isAlive ? 2 : 1,
-      vouchers,
-      refused: answers.filter(({ status }) => status === 409).length,
-    },
+    figures: { atOnce, vouchers, refused: answers.filter(({ status }) => status === 409).length },
     faults: Math.max(0, vouchers - 1),
     problems: [
       ...(vouchers === 0 ? ['no voucher was issued'] : []),
-      ...(!isAlive || (other !== undefined) === overlaps
-        ? []
-        : [`the two settlements ${other ? 'overlapped' : 'did not overlap'}`]),
+      ...(atOnce > 1 === overlaps ? [] : [`the two settlements ${atOnce > 1 ? 'overlapped' : 'did not overlap'}`]),
     ],
   };
 }
 
-async function secondCall({ partner, signal }: Run, limit: number): Promise<PartnerCall | undefined> {
+/** Describes the end of a settlement by its response. */
+function endOf({ status }: FinalReply, hasCalledPartner: boolean): string {
+  if (status === 409) return 'has written late, and the database has rejected the write';
+  if (status !== 201) return `has failed with status ${status}`;
+  return hasCalledPartner ? 'has issued a voucher' : 'has found no points left';
+}
+
+async function secondCall({ partner, signal }: Run, account: string, limit: number): Promise<PartnerCall | undefined> {
   try {
-    return await partner.nextCall(AbortSignal.any([signal, AbortSignal.timeout(limit)]));
+    return await partner.nextCall(account, AbortSignal.any([signal, AbortSignal.timeout(limit)]));
   } catch (error) {
     signal.throwIfAborted();
     if ((error as Error).name === 'AbortError') return undefined;
     throw error;
   }
-}
-
-/** Responds to every further call, and rejects when the run ends. */
-async function answerAll({ partner, signal }: Run): Promise<never> {
-  for (;;) (await partner.nextCall(signal)).answer();
 }
 
 async function vouchersOf({ db }: Run, account: string): Promise<number> {
