@@ -1,7 +1,6 @@
 // Impatient visitors: they double-click, switch scenarios, open a second tab and kill every instance.
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
-import { FAILING_INSTANCES } from '../faults/demo-command.js';
 import { elapse } from '../support/time.js';
 import { focusOf, isInView, TestBrowser } from './browser.js';
 import { DemoPage, openScenario } from './demo-page.js';
@@ -248,7 +247,7 @@ it('brings the instances into view when a run starts on a phone', async () => {
 });
 
 it('shows why the instances have not started, also to a tab that opens later', async () => {
-  const failing = await DemoPage.start('0', FAILING_INSTANCES);
+  const failing = await DemoPage.start('0', { NODE_OPTIONS: '--import ./test/support/workers/failing-instances.mjs' });
   try {
     for (const _ of [1, 2]) {
       const tab = await browser.open(failing.url);

@@ -43,7 +43,7 @@ describe.each([
     locks = inspected.app.get(LockService);
     proxy = createServer((request, response) => {
       if (!request.url!.startsWith(PREFIX)) return void response.writeHead(404).end();
-      if (interfere) return interfere(response);
+      if (interfere) return void interfere(response);
       // Over plain HTTP, browsers send this header only to localhost.
       const { 'sec-fetch-site': _site, ...headers } = request.headers;
       const url = new URL(request.url!.slice(PREFIX.length), inspected.url);

@@ -5,9 +5,6 @@ import type { RunResult } from '../../tools/demo/src/harness/demo-contract.js';
 /** The timeout of a test that runs the demo, in ms. */
 export const TIMEOUT_MS = 240_000;
 
-/** The environment in which every instance fails to start. */
-export const FAILING_INSTANCES = { NODE_OPTIONS: '--import ./test/faults/failing-instances.mjs' };
-
 /** The expected verdict of each strategy. */
 export const EXPECTED = {
   'flash-sale': {

@@ -1,7 +1,7 @@
 // The options and the output of the demo. `npm run demo` checks the verdict of every strategy by itself.
 import { expect, it, jest } from '@jest/globals';
 import { hasServer } from '../../tools/servers/binaries.mjs';
-import { demo, demoWith, EXPECTED, FAILING_INSTANCES, runs, TIMEOUT_MS } from './demo-command.js';
+import { demo, demoWith, EXPECTED, runs, TIMEOUT_MS } from './demo-command.js';
 
 jest.setTimeout(TIMEOUT_MS);
 
@@ -51,7 +51,8 @@ it('runs strategies in the given order, and starts an instance after one that ha
 });
 
 it('names the reason why an instance has not started', async () => {
-  await expect(demoWith(FAILING_INSTANCES, ['transfer/together'])).rejects.toThrow(
+  const env = { NODE_OPTIONS: '--import ./test/support/workers/failing-instances.mjs' };
+  await expect(demoWith(env, ['transfer/together'])).rejects.toThrow(
     /The demo failed: instance-\d exited during start-up: Error: the disk is full/,
   );
 });

@@ -198,7 +198,8 @@ export class RedlockLocks {
   }
 
   /**
-   * Deletes the votes for a key, or those of one owner, including those of a minority. Returns whether the key may have had a holder.
+   * Deletes the votes for a key, or those of one owner, including those of a minority. Returns whether the key may
+   * have had such a holder.
    *
    * @throws LockStoreError if too few nodes reply, so that the key may still be held
    */

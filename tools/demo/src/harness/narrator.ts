@@ -15,7 +15,7 @@ interface Abandoned {
   readonly since: number;
 }
 
-/** Describes what happens to the instances and their locks during one run, whether a scenario or a visitor causes it. */
+/** Describes what happens to the instances and their locks during one run, whether by the scenario or a visitor. */
 export class Narrator {
   readonly #states = new Map<string, InstanceState>();
   readonly #abandoned = new Map<string, Abandoned>();
