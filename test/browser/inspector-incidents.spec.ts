@@ -42,8 +42,11 @@ describe.each([
     inspected = await InspectedApp.start(adapter(), store, { showKeys: true }, { stores: { second } });
     locks = inspected.app.get(LockService);
     proxy = createServer((request, response) => {
-      if (!request.url!.startsWith(PREFIX)) return void response.writeHead(404).end();
-      if (interfere) return void interfere(response);
+      if (interfere || !request.url!.startsWith(PREFIX)) {
+        if (interfere) interfere(response);
+        else response.writeHead(404).end();
+        return;
+      }
       // Over plain HTTP, browsers send this header only to localhost.
       const { 'sec-fetch-site': _site, ...headers } = request.headers;
       const url = new URL(request.url!.slice(PREFIX.length), inspected.url);
