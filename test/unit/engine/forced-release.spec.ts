@@ -88,6 +88,23 @@ describe('a lease that is still in the store', () => {
     expect(inspect).toHaveBeenCalledTimes(5);
   });
 
+  it.each([0, 200])('is read in turn with those of other keys, from a store that takes %i ms', async (delay) => {
+    const held: unknown[] = [];
+    let [inFlight, mostInFlight] = [0, 0];
+    inspect.mockImplementation(async (key) => {
+      mostInFlight = Math.max(mostInFlight, (inFlight += 1));
+      await fleet.sleep(delay);
+      inFlight -= 1;
+      return fleet.store.inspect(key);
+    });
+    for (let index = 0; index < 400; index += 1)
+      void locks.acquire(`key:${index >> 1}`, LONG).then((lock) => held.push(lock));
+    await fleet.clock.advance(3_000);
+    expect(inspect.mock.calls.length).toBeLessThanOrEqual(101);
+    await fleet.clock.advance(45_000);
+    expect([mostInFlight, new Set(inspect.mock.calls.flat()).size]).toEqual([1, 200]);
+  });
+
   it('is not read while a busy key passes from call to call', async () => {
     for (let index = 0; index < 100; index += 1) void locks.withLock('key', LONG, () => fleet.sleep(100));
     await fleet.clock.advance(11_000);

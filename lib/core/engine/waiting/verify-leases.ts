@@ -1,6 +1,29 @@
+import { sleep, type Clock } from '../../../utils/clock.js';
 import type { Backend } from '../backend/backend.js';
 import { checkedInspect } from '../backend/reply-validation.js';
 import type { Lease } from '../holding/lease.js';
+
+/** Limits the routine verifications to 50 a second for each store. */
+const MIN_TURN_MS = 20;
+
+/** The end of the last routine verification that is queued for each store. */
+const queues = new WeakMap<Backend, Promise<void>>();
+
+/**
+ * Verifies a key after those that are queued before it. Calls pile up behind many keys when the store is slow, and
+ * their reads must not take its connections from acquisitions then.
+ *
+ * @param leasesOf returns the leases to verify when the key's turn has come
+ */
+export function verifyInTurn(clock: Clock, backend: Backend, key: string, leasesOf: () => Lease[]): Promise<void> {
+  const turn = (queues.get(backend) ?? Promise.resolve()).then(async () => {
+    const leases = leasesOf();
+    if (leases.length === 0) return;
+    await Promise.all([verifyLeases(backend, key, leases), sleep(clock, MIN_TURN_MS, { keepAlive: false })]);
+  });
+  queues.set(backend, turn);
+  return turn;
+}
 
 /** Ends those of a key's leases that the store no longer has. One read covers them all. Never rejects. */
 export async function verifyLeases({ store }: Backend, key: string, leases: readonly Lease[]): Promise<void> {
