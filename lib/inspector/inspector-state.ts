@@ -1,12 +1,6 @@
 // The JSON that the page receives on each refresh.
 import { createHash, createHmac, randomBytes } from 'node:crypto';
-import {
-  modeOf,
-  type ListedKey,
-  type LockMode,
-  type StoreHolder,
-  type StoreInspection,
-} from '../core/contract/index.js';
+import { modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
 import type { WaitingCalls } from '../core/engine/lock-engine.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
@@ -123,14 +117,12 @@ export function hashOf(key: string): string {
 const LISTED_KEY_LENGTH = 256;
 
 /**
- * Names each holder's acquisition of a key in a store. Every instance computes the same names, and they reveal neither
- * the key nor an owner token, which is random.
+ * Names an owner's acquisition of a key in a store. Every instance computes the same name, and it reveals neither the
+ * key nor the owner token, which is random.
  */
-export function acquisitionsOf(store: string, key: string, found: StoreInspection): string[] | undefined {
-  return ownersOf(found)?.map((owner) => {
-    const acquisition = JSON.stringify([store, key.slice(0, LISTED_KEY_LENGTH), owner]);
-    return createHash('sha256').update(acquisition).digest('base64url').slice(0, 12);
-  });
+export function acquisitionOf(store: string, key: string, owner: string): string {
+  const acquisition = JSON.stringify([store, key.slice(0, LISTED_KEY_LENGTH), owner]);
+  return createHash('sha256').update(acquisition).digest('base64url').slice(0, 12);
 }
 
 export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {
@@ -142,7 +134,7 @@ export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow
     mode: modeOf(limit).kind,
     limit: limit === Infinity ? null : limit,
     holders: holders.map(shownHolder),
-    acquisitions: acquisitionsOf(store, key, lock) ?? null,
+    acquisitions: ownersOf(lock)?.map((owner) => acquisitionOf(store, key, owner)) ?? null,
     waiting,
   };
 }

@@ -43,6 +43,7 @@ const TYPES = {
 
 const STATUSES: Record<ReleaseOutcome, number> = {
   released: 200,
+  partly: 200,
   ended: 200,
   free: 404,
   other: 409,

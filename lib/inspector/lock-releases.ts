@@ -1,12 +1,12 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
-import type { StoreInspection } from '../core/contract/index.js';
+import type { StoreHolder } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import { canonicalKey, MAX_KEY_LENGTH, unescaped, withoutNamespace } from '../core/keys/index.js';
-import { ownersOf, toHolder } from '../core/runtime/inspection.js';
+import { toHolder } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
-import { acquisitionsOf } from './inspector-state.js';
+import { acquisitionOf } from './inspector-state.js';
 
 /** An operator's request to release a lock: the key as typed, and the acquisitions of the row that was selected. */
 export interface ReleaseRequest {
@@ -17,11 +17,13 @@ export interface ReleaseRequest {
 
 export type ReleaseOutcome =
   | 'released'
+  /** The selected holders were evicted, and others that have joined them keep the key. */
+  | 'partly'
   /** The holders are gone. The store has not said whether this request has evicted them. */
   | 'ended'
   /** Nobody holds the typed key. */
   | 'free'
-  /** The typed key has a holder that the request does not name. */
+  /** The typed key has only holders that the request does not name. */
   | 'other'
   /** The store failed before the release was sent. */
   | 'unsent'
@@ -30,7 +32,9 @@ export type ReleaseOutcome =
 
 interface Selected {
   readonly key: string;
-  readonly found: StoreInspection;
+  /** The named holders that still have it. */
+  readonly holders: readonly (StoreHolder & { readonly owner: string })[];
+  readonly hasOthers: boolean;
 }
 
 /** Evicts the holders that an operator has selected, and no others. */
@@ -46,8 +50,8 @@ export class LockReleases {
     const backend = runtime.backend({ store: request.store }, 'LockInspectorModule');
     const selected = await this.select(backend, request).catch(ifUnavailable('unsent'));
     if (typeof selected === 'string') return selected;
-    const { key, found } = selected;
-    const holders = (found.holders ?? [found])
+    const { key, hasOthers } = selected;
+    const holders = selected.holders
       .map(toHolder)
       .map(({ holder = 'unknown', fencingToken = 'none' }) => `holder ${holder}, token ${fencingToken}`);
     // Logged first, because the release may succeed although its reply is lost.
@@ -56,13 +60,13 @@ export class LockReleases {
         `${by} releases ${JSON.stringify(key)} (store "${backend.name}", ${holders.join('; ')}) at ${new Date().toISOString()}.`,
       ),
     );
-    const owners = ownersOf(found) ?? [];
+    const owners = selected.holders.map(({ owner }) => owner);
     const released = await runtime.engine.forceRelease(backend, key, owners).catch(ifUnavailable('unknown'));
-    if (released === true) return 'released';
+    if (released === true) return hasOthers ? 'partly' : 'released';
     if (released === false) return 'ended';
     const now = await runtime.engine.inspect(backend, key).catch(ifUnavailable('unknown'));
     if (now === 'unknown') return now;
-    const remaining = new Set(now && ownersOf(now));
+    const remaining = new Set(now && (now.holders ?? [now]).map(({ owner }) => owner));
     return owners.some((owner) => remaining.has(owner)) ? 'unknown' : 'ended';
   }
 
@@ -78,7 +82,11 @@ export class LockReleases {
     for (const key of new Set(spellings.filter(isKey).map(canonicalKey))) {
       const found = await this.locks.runtime.engine.inspect(backend, key);
       if (found === undefined) continue;
-      if (acquisitionsOf(backend.name, key, found)?.every((each) => named.has(each))) return { key, found };
+      const all = found.holders ?? [found];
+      const holders = all.flatMap(({ owner, ...holder }) =>
+        owner !== undefined && named.has(acquisitionOf(backend.name, key, owner)) ? { owner, ...holder } : [],
+      );
+      if (holders.length > 0) return { key, holders, hasOthers: holders.length < all.length };
       isHeld = true;
     }
     return isHeld ? 'other' : 'free';

@@ -184,6 +184,16 @@ describe.each([
     expect(await page.locator('#rows button:disabled').count()).toBe(0);
   });
 
+  it('keeps refreshing after a response from another release', async () => {
+    await open(['order:1']);
+    const state = { stores: [], recent: [], leaders: [], jobs: [], locks: { rows: [{ id: 'a', holders: [] }] } };
+    interfere = (response) => response.end(JSON.stringify(state));
+    await banner().waitFor();
+    expect([await banner().innerText(), await rows().count()]).toEqual([expect.stringMatching(/not understood/), 0]);
+    interfere = undefined;
+    await banner().waitFor({ state: 'hidden' });
+  });
+
   it('while it is paused, shows the age of the rows and promises no retry', async () => {
     await open(['order:1']);
     respond(500);

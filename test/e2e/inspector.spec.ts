@@ -450,18 +450,19 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     expect(recent.filter(({ template }) => template?.startsWith('tenant:'))).toHaveLength(110);
   });
 
-  it('releases permits only if the request names every holder, and logs them on one line', async () => {
+  it('evicts the holders of permits that the request names, and logs them on one line', async () => {
     await start(LockInspectorModule.forRoot(guarded));
-    for (const instance of ['a', 'a', 'b\nforged'])
-      await fakeLockService({ store, instance }).acquire(KEY, { permits: 3 });
-    const all = (await state({ prefix: KEY })).locks.rows[0]!.acquisitions!;
-    const release = async (acquisitions: unknown) =>
-      (await post('release', { store: 'default', key: KEY, acquisitions }, { origin })).status;
-    expect(await release(all.slice(0, 1))).toBe(409);
-    expect(await release(all.slice(1))).toBe(409);
-    expect((await locks.inspect(KEY))?.holders).toHaveLength(3);
-    expect(await release(all)).toBe(200);
-    expect(log).toContainEqual(expect.stringMatching(/holder a, .*holder a, .*holder b\\u000aforged/));
+    const join = (instance: string) => fakeLockService({ store, instance }).acquire(KEY, { permits: 4 });
+    const [gone] = [await join('gone'), await join('a'), await join('a'), await join('b\nforged')];
+    const release = await select(KEY);
+    await gone.release();
+    const newcomer = await join('new');
+    expect(await release()).toEqual([200, 'partly']);
+    expect(log).toContainEqual(
+      expect.stringMatching(/"default", holder a, .*holder a, .*holder b\\u000aforged, token \d+\)/),
+    );
+    expect(await release()).toEqual([409, 'other']);
+    expect(await newcomer.release()).toBe(true);
   });
 
   it('releases nothing if the store does not tell one holder from the next', async () => {

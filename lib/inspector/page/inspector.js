@@ -43,7 +43,15 @@ async function refresh() {
   const request = currentRequest();
   const response = await send('state', request);
   if (number !== latest) return;
-  change(() => show(response, request));
+  change(() => {
+    try {
+      show(response, request);
+    } catch {
+      problem = 'The response was not understood. After a deploy, reload the page.';
+      clear();
+    }
+    showStatus();
+  });
   // Slow responses lower the rate, to limit the load. A timeout must not delay the news that the outage has ended.
   const wait = Math.max(MIN_REFRESH_INTERVAL_MS, problem === undefined ? 5 * (performance.now() - since) : 0);
   if (!isPaused() && !document.hidden) timer = setTimeout(refresh, wait);
@@ -62,7 +70,6 @@ function show({ body: state, problem: failure }, request) {
     if (shown?.request === JSON.stringify(request)) markStale();
     else clear();
   }
-  showStatus();
 }
 
 function clear() {

@@ -8,6 +8,7 @@ const UNCERTAIN = 'The lock may or may not have been released. It is safe to try
 /** The outcomes that close the dialog. */
 const NEWS = {
   released: (key) => `${key} was released.`,
+  partly: (key) => `The selected holders of ${key} were evicted. Those that have joined since still hold it.`,
   ended: (key) =>
     `${key} is no longer held by the selected holder. The store did not say whether this request ended it.`,
 };
@@ -98,9 +99,11 @@ export class ReleaseDialog {
 
 function riskOf({ holders }, { notifiesHolders }) {
   const [loss, holder] =
-    holders.length > 1 ? [`All ${holders.length} holders lose the lock.`, 'A holder'] : ['', 'The holder'];
+    holders.length > 1
+      ? [`All ${holders.length} holders lose the lock, but none that joins from now on.`, 'A holder']
+      : ['', 'The holder'];
   const notice = notifiesHolders
-    ? `${holder} is notified at once, if the store can reach it.`
+    ? `${holder} is notified at once. If notifications do not reach it, it finds out at its next renewal.`
     : `${holder} may not notice until its next renewal, or for about a second if another call in its process wants the key.`;
   return `${loss} ${notice} Work that does not stop runs alongside the next holder.`.trim();
 }
