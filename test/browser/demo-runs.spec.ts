@@ -86,13 +86,13 @@ it('a second click starts no run in any tab, and the first run can still be stop
   expect(await page.locator('tr.running').count()).toBe(0);
 });
 
-it('shows that it is waiting for a paused instance, and resumes it for the next run', async () => {
+it('shows which instance is paused, and resumes it for the next run', async () => {
   await startFrozenRun();
   await page
     .getByRole('button', { name: /^Pause/ })
     .first()
     .click();
-  await page.getByText(/^Waiting for instance-\d+ \(paused\)$/).waitFor();
+  await page.getByText(/^Paused: instance-\d+\./).waitFor();
   await demo.unfreeze();
   // No connection goes to the paused instance.
   const inspector = await browser.open(await demo.inspector());
@@ -198,6 +198,11 @@ it('tells of no late write by a holder that was killed, and does not pass that r
   const holder = await disturbHolder('Settlement', 'fencing token', 'Kill');
   expect(await figuresOf('fencing token')).toMatchObject({ 'rejected writes': '0', 'extra vouchers': '0 ?' });
   expect((await steps()).filter((line) => line.startsWith(`${holder} `)).at(-1)).toBe(`${holder} is killed`);
+});
+
+it('does not count the repeated address check of a killed holder as a fault', async () => {
+  await disturbHolder('Payment callback', 'all three layers', 'Kill');
+  expect(await figuresOf('all three layers')).toMatchObject({ faults: '0 ✓' });
 });
 
 it('keeps the keyboard focus through Run, Kill and Stop', async () => {

@@ -8,7 +8,7 @@ let narrator: Narrator;
 
 beforeEach(() => {
   lines = [];
-  narrator = new Narrator((line) => lines.push(line));
+  narrator = new Narrator([{ name: 'e', state: 'starting' }], (line) => lines.push(line));
 });
 
 const acquire = (instance: string, after = 10) =>
@@ -21,7 +21,7 @@ it('names the first successor of a killed holder, in whatever order the reports 
   acquire('c', 1_000);
   acquire('b', 10);
   await nextTurn();
-  expect(lines).toEqual(['a is killed', 'b takes over the lock from the killed a']);
+  expect(lines).toEqual(['a is killed', 'b takes over the lock from the killed a (key)']);
 });
 
 it('tells of no takeover from a holder that may have released before it was paused', async () => {
@@ -40,6 +40,11 @@ it('tells of no takeover from a holder that has resumed', async () => {
   acquire('b');
   await nextTurn();
   expect(lines).toEqual(['a is paused', 'a resumes']);
+});
+
+it('does not say that an instance resumes if an earlier run has started it', () => {
+  narrator.onInstance({ name: 'e', state: 'running' });
+  expect(lines).toEqual(['e has started']);
 });
 
 it.each([

@@ -119,8 +119,8 @@ byId('all').addEventListener('click', () => {
   void run(possible.map(({ name }) => name));
 });
 window.addEventListener('hashchange', () => {
-  // Only a lost connection concerns every scenario.
-  if (events.readyState === EventSource.OPEN) showProblem('');
+  // Only a lost connection, or a store that has not opened, concerns every scenario.
+  if (events.readyState === EventSource.OPEN && state.scenarios.length > 0) showProblem('');
   change(show);
 });
 show();

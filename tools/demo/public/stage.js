@@ -9,7 +9,6 @@ export class Stage {
   #instances = new Map();
   #locks = new Map();
   #answeredBy = {};
-  #hasOpenRequests = false;
   /** Whether a run is in progress. */
   #runs = false;
   /** The scenario of the last run. */
@@ -62,7 +61,6 @@ export class Stage {
 
   requests({ sent, answered, answeredBy }) {
     this.#answeredBy = answeredBy;
-    this.#hasOpenRequests = answered < sent;
     byId('requests').hidden = sent === 0;
     Object.assign(byId('answered'), { max: Math.max(1, sent), value: answered });
     write(byId('answered-text'), `${number(answered)} of ${number(sent)} requests completed`);
@@ -93,10 +91,10 @@ export class Stage {
   #show() {
     const locks = [...this.#locks.values()];
     const instances = [...this.#instances.values()];
-    const paused = instances.filter(({ state }) => this.#hasOpenRequests && state === 'paused');
+    const paused = instances.filter(({ state }) => this.#runs && state === 'paused');
     write(
       byId('paused'),
-      paused.length > 0 ? `Waiting for ${paused.map(({ name }) => `${name} (paused)`).join(', ')}` : '',
+      paused.length > 0 ? `Paused: ${paused.map(({ name }) => name).join(', ')}. Requests there wait.` : '',
     );
     showAll(byId('instances'), instances, {
       idOf: ({ name }) => name,

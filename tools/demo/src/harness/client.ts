@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises';
 import { WAIT_MS } from '../instance/lock-options.js';
 
 const MAX_ATTEMPTS = 8;
-const ACCEPT_TIMEOUT_MS = 8_000;
+export const ACCEPT_TIMEOUT_MS = 8_000;
 /** Exceeds `wait`, because an earlier retry would only join the queue in which its first attempt still waits. */
 export const RESPONSE_TIMEOUT_MS = WAIT_MS + 10_000;
 const PROBE_TIMEOUT_MS = 20_000;

@@ -108,6 +108,7 @@ export class Cluster {
     );
     const listening = once(worker, 'listening', { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(
       (cause: unknown) => {
+        worker.process.kill('SIGKILL');
         throw new Error(`${name} did not start listening within ${START_TIMEOUT_MS / 1_000} s`, { cause });
       },
     );

@@ -21,7 +21,15 @@ export class Narrator {
   readonly #abandoned = new Map<string, Abandoned>();
   readonly #acquisitions: Acquisition[] = [];
 
-  constructor(private readonly say: (text: string) => void) {}
+  /** Whether a lock was taken over from a paused instance, which continues its work when it resumes. */
+  hasPausedHolderLost = false;
+
+  constructor(
+    instances: readonly Pick<Instance, 'name' | 'state'>[],
+    private readonly say: (text: string) => void,
+  ) {
+    for (const { name, state } of instances) this.#states.set(name, state);
+  }
 
   onInstance({ name, state }: Pick<Instance, 'name' | 'state'>): void {
     if (state === 'running') {
@@ -67,7 +75,9 @@ export class Narrator {
         .sort((a, b) => a.at - b.at);
       if (next === undefined) continue;
       this.#abandoned.delete(key);
-      this.say(`${next.instance} takes over the lock from the ${this.#states.get(holder)} ${holder}`);
+      const state = this.#states.get(holder);
+      this.hasPausedHolderLost ||= state === 'paused';
+      this.say(`${next.instance} takes over the lock from the ${state} ${holder} (${key})`);
     }
   }
 }

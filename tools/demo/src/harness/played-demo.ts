@@ -1,5 +1,6 @@
 import type { LockService } from 'nestjs-distributed-lock';
 import { setMaxListeners } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { post } from './client.js';
 import { canPause, type Cluster } from './cluster.js';
 import type { Demo, DemoEvent, Instance, Protection, RunResult, Scenario, ScenarioName } from './demo-contract.js';
@@ -85,14 +86,16 @@ export class PlayedDemo implements Demo {
   async #run(play: Play, { name, faultExpected }: Protection, signal?: AbortSignal): Promise<RunResult> {
     const { report, cluster } = this.parts;
     report({ type: 'started', scenario: play.name, protection: name });
-    const narrator = new Narrator((text) => report({ type: 'step', text }));
+    const narrator = new Narrator(cluster.instances, (text) => report({ type: 'step', text }));
     const stopNarrating = this.listen((event) => event.type === 'instance' && narrator.onInstance(event));
     cluster.onAcquired = (acquisition) => narrator.onAcquired(acquisition);
     try {
       await this.#fillCluster();
       const start = performance.now();
       const { figures, faults, problems: others = [] } = await this.#play(play, name, narrator, signal);
-      const surprise = faults > 0 ? 'a fault occurred despite the protection' : 'the expected fault did not occur';
+      const cause = narrator.hasPausedHolderLost ? ': a paused holder lost its lock (see Settlement)' : '';
+      const surprise =
+        faults > 0 ? `a fault occurred despite the protection${cause}` : 'the expected fault did not occur';
       const problems = faults > 0 === faultExpected ? others : [...others, surprise];
       const seconds = Number(((performance.now() - start) / 1_000).toFixed(2));
       const result = {
@@ -160,6 +163,8 @@ export class PlayedDemo implements Demo {
   async #fillCluster(): Promise<void> {
     const { cluster } = this.parts;
     for (const { name } of cluster.instances) cluster.resume(name);
+    // A run that was stopped can leave an instance that is still starting or exiting.
+    while (cluster.instances.some(({ state }) => state !== 'running' && state !== 'paused')) await sleep(20);
     await Promise.all(Array.from({ length: INSTANCES - cluster.instances.length }, () => this.start()));
   }
 

@@ -91,7 +91,7 @@ const DISRUPTIONS: Readonly<Record<string, Disruption>> = {
 
 /** Observes a few ticks. */
 async function regularTicks(run: Run, job: string, period: Period): Promise<Outcome> {
-  run.step(`The job is scheduled on every instance for ${TICKS} ticks`);
+  run.step(`The job is scheduled on every instance for ${(TICKS * TICK_MS) / 1_000} s`);
   period.from = tickOf((await nextRun(run, job)).started);
   period.until = period.from + TICKS * TICK_MS;
   // Stops the job between its last tick and the next one.
@@ -261,6 +261,11 @@ async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: s
   return {
     figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 },
     faults: missed.length + extra,
-    problems: ticks === 0 ? ['no tick was observed'] : [],
+    problems: [
+      ...(ticks === 0 ? ['no tick was observed'] : []),
+      ...(run.cluster.instances.some(({ state }) => state === 'running')
+        ? []
+        : ['no instance was left to run the job']),
+    ],
   };
 }

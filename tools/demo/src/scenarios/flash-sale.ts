@@ -1,7 +1,7 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import { RESPONSE_TIMEOUT_MS, type FinalReply } from '../harness/client.js';
+import { ACCEPT_TIMEOUT_MS, RESPONSE_TIMEOUT_MS, type FinalReply } from '../harness/client.js';
 import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
 
@@ -26,7 +26,7 @@ export const flashSale: Play = {
   fault: 'oversold',
   settings: settings(
     'a payment takes 10 ms',
-    `a buyer retries after ${RESPONSE_TIMEOUT_MS / 1_000} s without a response`,
+    `a buyer retries after ${RESPONSE_TIMEOUT_MS / 1_000} s without a response, or after ${ACCEPT_TIMEOUT_MS / 1_000} s if its connection went to a killed instance`,
   ),
   figures: [
     { name: 'buyers', title: 'buyers' },

@@ -32,7 +32,7 @@ export const paymentCallback: Play = {
   fault: 'faults',
   settings: `${settings(`an address check takes ${ADDRESS_CHECK_MS} ms`)} A fault is a shipment too many, or a check too many in the burst, because the shop pays for each.`,
   figures: [
-    { name: 'checks', title: 'extra address checks' },
+    { name: 'checks', title: 'extra checks in burst' },
     { name: 'burst', title: 'burst duplicates' },
     { name: 'cancelled', title: 'cancelled but shipped' },
     { name: 'manual', title: 'manual duplicates' },
@@ -44,7 +44,7 @@ export const paymentCallback: Play = {
     run.watch({
       locks: orders.map(({ id }) => `order:${id}`),
       data: async () => ({
-        'address checks': orders.reduce((sum, { checks }) => sum + checks, 0),
+        'checks in burst': first.checkers.length,
         shipments: (await first.shipments()) + (await second.shipments()) + (await third.shipments()),
       }),
     });
@@ -53,7 +53,9 @@ export const paymentCallback: Play = {
     const ids = [randomUUID(), randomUUID()];
     const outcomes = await Promise.all(Array.from({ length: BURST }, (_, index) => first.notify(ids[index % 2])));
     const shipped = await first.shipments();
-    run.step(`Order 1: address checks: ${first.checks}, shipments: ${shipped}`);
+    // The check of an instance that was killed has to be repeated, with any protection.
+    const checks = Math.max(0, first.checkers.filter((name) => !run.cluster.exitTimes.has(name)).length - 1);
+    run.step(`Order 1: address checks: ${first.checkers.length}, shipments: ${shipped}`);
 
     const notices = [randomUUID(), randomUUID()];
     const deliver = async (): Promise<string> =>
@@ -70,7 +72,7 @@ export const paymentCallback: Play = {
     run.step(`Order 3: the outcome of its notice is "${await third.notify()}"`);
 
     const figures = {
-      checks: first.checks - 1,
+      checks,
       burst: shipped - 1,
       cancelled: await second.shipments(),
       manual: (await third.shipments()) - 1,
@@ -87,8 +89,8 @@ export const paymentCallback: Play = {
 /** A paid order, with what the provider, the customer and support do to it. */
 class Order {
   readonly id = `order-${randomUUID().slice(0, 8)}`;
-  /** The number of requests that the address service has received for it. */
-  checks = 0;
+  /** The instance behind each request that the address service has received for it. */
+  readonly checkers: string[] = [];
   /** The address service responds when this has finished. */
   duringCheck = (_instance: string): Promise<void> => setTimeout(ADDRESS_CHECK_MS);
 
@@ -98,7 +100,7 @@ class Order {
     private readonly table: string,
   ) {
     run.partner.onCall(this.id, (call) => {
-      this.checks += 1;
+      this.checkers.push(call.instance);
       void this.duringCheck(call.instance)
         .catch(console.error)
         .then(() => call.answer());

@@ -1,5 +1,6 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
+import { setTimeout } from 'node:timers/promises';
 import type { FinalReply } from '../harness/client.js';
 import type { PartnerCall } from '../harness/partner.js';
 import { LOCK_TTL_MS, settings } from '../instance/lock-options.js';
@@ -80,7 +81,12 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
   if (pause) run.cluster.pause(call.instance);
   const second = settle(pause ? ACCEPT_TIMEOUT_MS : undefined);
   second.catch(() => undefined);
-  const other = await secondCall(run, account, overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS);
+  const other = await secondCall(
+    run,
+    account,
+    overlaps ? OVERLAP_TIMEOUT_MS : 1.25 * LOCK_TTL_MS,
+    () => !pause || canTakeOver(run, call.instance),
+  );
   // The request of a killed instance is retried, and calls the partner again.
   run.partner.onCall(account, (further) => further.answer());
   call.answer();
@@ -111,14 +117,26 @@ function endOf({ status }: FinalReply, hasCalledPartner: boolean): string {
   return hasCalledPartner ? 'has issued a voucher' : 'has found no points left';
 }
 
-async function secondCall({ partner, signal }: Run, account: string, limit: number): Promise<PartnerCall | undefined> {
-  try {
-    return await partner.nextCall(account, AbortSignal.any([signal, AbortSignal.timeout(limit)]));
-  } catch (error) {
-    signal.throwIfAborted();
-    if ((error as Error).name === 'AbortError') return undefined;
-    throw error;
-  }
+/** A visitor may have resumed the paused holder, or killed the others. */
+function canTakeOver({ cluster: { instances } }: Run, holder: string): boolean {
+  const running = instances.filter(({ state }) => state === 'running');
+  return running.length > 0 && running.every(({ name }) => name !== holder);
+}
+
+/** Waits for a further call of the partner, for up to `limit` ms and while one is possible. */
+async function secondCall(
+  run: Run,
+  account: string,
+  limit: number,
+  isPossible: () => boolean,
+): Promise<PartnerCall | undefined> {
+  const calls: PartnerCall[] = [];
+  run.partner.onCall(account, (call) => calls.push(call));
+  const end = performance.now() + limit;
+  while (calls.length === 0 && performance.now() < end && isPossible())
+    await setTimeout(10, undefined, { signal: run.signal });
+  for (const further of calls.slice(1)) further.answer();
+  return calls[0];
 }
 
 async function vouchersOf({ db }: Run, account: string): Promise<number> {

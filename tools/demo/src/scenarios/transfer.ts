@@ -1,5 +1,6 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
+import { ACCEPT_TIMEOUT_MS } from '../harness/client.js';
 import { settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
 
@@ -24,7 +25,7 @@ export const transfer: Play = {
     { name: 'together', title: 'both locks in one call', faultExpected: false },
   ],
   fault: 'faults',
-  settings: `${settings('nested locks wait 500 ms')} A fault is a transfer that times out, or a balance that is wrong.`,
+  settings: `${settings('nested locks wait 500 ms', `a connection to a killed instance is retried after ${ACCEPT_TIMEOUT_MS / 1_000} s`)} A fault is a transfer that times out, or a balance that is wrong.`,
   figures: [
     { name: 'transfers', title: 'transfers' },
     { name: 'done', title: 'completed' },
