@@ -2,6 +2,7 @@ import { Inject, Injectable, Logger } from '@nestjs/common';
 import type { StoreHolder } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { CLAIM_PREFIX } from '../core/jobs/tick.js';
 import { canonicalKey, MAX_KEY_LENGTH, unescaped, withoutNamespace } from '../core/keys/index.js';
 import { toHolder } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
@@ -93,8 +94,9 @@ export class LockReleases {
   }
 }
 
-/** Whether a store can be asked for a text that an operator has typed. */
-export const isKey = (text: string): boolean => text !== '' && text.length <= MAX_KEY_LENGTH;
+/** Whether a typed text can be the key of a lock. The claim of a job is none: its release could repeat a tick. */
+export const isKey = (text: string): boolean =>
+  text !== '' && text.length <= MAX_KEY_LENGTH && !text.startsWith(CLAIM_PREFIX);
 
 function ifUnavailable<const T>(result: T): (error: unknown) => T {
   return (error) => {

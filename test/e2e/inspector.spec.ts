@@ -19,6 +19,8 @@ import { get, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { map, type Observable } from 'rxjs';
+import type { ListedKey } from '../../lib/core/contract/index.js';
+import { CLAIM_PREFIX } from '../../lib/core/jobs/tick.js';
 import {
   DistributedLock,
   LeaderElection,
@@ -30,7 +32,7 @@ import {
   type LockStore,
 } from '../../lib/index.js';
 import { LockInspectorModule } from '../../lib/inspector/index.js';
-import type { InspectorState, LocksPage } from '../../lib/inspector/inspector-state.js';
+import { acquisitionOf, type InspectorState, type LocksPage } from '../../lib/inspector/inspector-state.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../lib/testing/index.js';
 import { http1Platforms } from '../support/nest/platforms.js';
@@ -325,6 +327,15 @@ describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => 
     const second = locks.runtime.backend({ store: 'second' }, 'test').store;
     for (const each of [store, second]) await take(each, KEY, { owner: 'a'.repeat(32) });
     expect(await (await select(KEY))({ store: 'second' })).toEqual([409, 'other']);
+  });
+
+  it('neither finds nor releases the claim of a job', async () => {
+    await start(LockInspectorModule.forRoot(guarded));
+    await locks.runJob('report', { tick: new Date() }, () => undefined);
+    const [{ key, owner }] = (await store.list!({ prefix: CLAIM_PREFIX, limit: 1 })) as [ListedKey];
+    expect((await state({ prefix: key })).locks.total).toBe(0);
+    const acquisitions = [acquisitionOf('default', key, owner!)];
+    expect((await post('release', { store: 'default', key, acquisitions }, { origin })).status).toBe(404);
   });
 
   it('releases a key that the store lists only in part', async () => {
