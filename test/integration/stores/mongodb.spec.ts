@@ -1,6 +1,7 @@
 // What the conformance suite cannot test: late requests, the order of waiters, the start-up and the sweep.
 import { randomUUID } from 'node:crypto';
-import { afterAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { Socket } from 'node:net';
+import { afterAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { MongoClient, type Document } from 'mongodb';
 import { storeFromUrl } from '../../../lib/cli/store-from-url.js';
 import type { AcquireRequest, LockStore } from '../../../lib/core/contract/index.js';
@@ -32,6 +33,21 @@ const records = (options?: Partial<MongodbOptions>) => opened(mongodbRecords({ u
 async function failCommand(data: Document): Promise<void> {
   await server.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
 }
+
+it('fails a command that the driver has written to a socket just after its end', async () => {
+  const store = await locks({ commandTimeout: '2s', connectTimeout: '2s' });
+  const { write } = Socket.prototype;
+  // As when a process resumes after a restart of the server. The driver then waits for a 'drain' that never comes.
+  const ending = jest.spyOn(Socket.prototype, 'write').mockImplementation(function (this: Socket, ...args) {
+    if (Buffer.from(args[0] as Uint8Array).includes('findAndModify')) this.destroy();
+    return write.apply(this, args);
+  });
+  cleanUps.push(() => ending.mockRestore());
+  const asked = request(randomUUID());
+  await expect(store.acquire(asked)).rejects.toMatchObject({ code: 'LOCK_STORE', unsent: false });
+  ending.mockRestore();
+  expect(await store.acquire(asked)).toMatchObject({ acquired: true });
+}, 40_000);
 
 describe('an acquisition that arrives after its timeout', () => {
   const IMPATIENT = { commandTimeout: '2s' } as const;
