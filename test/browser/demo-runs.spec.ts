@@ -151,60 +151,6 @@ it('while the store is switching, refuses actions and makes the inspector wait',
   await free(page);
 });
 
-const strategy = (title: string): Locator => page.locator('#rows tr', { hasText: title }).last();
-const steps = (): Promise<string[]> => page.locator('#steps p:not(.log)').allInnerTexts();
-
-/** Starts a strategy, and presses a button of the instance that holds its lock. Returns the name of that instance. */
-async function disturbHolder(scenario: string, title: string, action: 'Kill' | 'Pause'): Promise<string> {
-  await openScenario(page, scenario);
-  // Within the page, because on a busy machine a click from here can take longer than the lock is held.
-  const holder = page.evaluate<string>(`new Promise((resolve) => new MutationObserver((_, observer) => {
-    const button = document.querySelector('#instances .holds [aria-label^=${action}]');
-    if (button === null) return;
-    observer.disconnect();
-    resolve(button.parentElement.dataset.id);
-    button.click();
-  }).observe(document.getElementById('instances'), { subtree: true, attributes: true }))`);
-  await strategy(title).locator('.run').click();
-  return holder;
-}
-
-async function figuresOf(title: string): Promise<Record<string, string>> {
-  await free(page);
-  const cells = await strategy(title).locator('td').allInnerTexts();
-  return Object.fromEntries(
-    (await page.locator('#columns th').allInnerTexts()).map((name, index) => [name, cells[index]!]),
-  );
-}
-
-it('does not count a killed run as concurrent with the next, nor mention it in a later run', async () => {
-  const holder = await disturbHolder('Cluster cron', 'slow job', 'Kill');
-  expect(await figuresOf('slow job')).toMatchObject({ 'concurrent runs': '1', 'extra or lost runs': '0 ✓' });
-  expect(await steps()).toContain(`${holder} is killed`);
-  await strategy('slow job').locator('.run').click();
-  await free(page);
-  expect((await steps()).join()).not.toMatch(/takes over|killed/);
-});
-
-it('counts two holders beside two vouchers when a visitor pauses the slow holder', async () => {
-  const title = 'renewal, slow holder';
-  const holder = await disturbHolder('Settlement', title, 'Pause');
-  await page.getByText('has issued a voucher').waitFor();
-  await page.getByRole('button', { name: `Resume ${holder}` }).click();
-  expect(await figuresOf(title)).toMatchObject({ 'concurrent holders': '2', vouchers: '2', 'extra vouchers': '1 ✗' });
-});
-
-it('tells of no late write by a holder that was killed, and does not pass that run', async () => {
-  const holder = await disturbHolder('Settlement', 'fencing token', 'Kill');
-  expect(await figuresOf('fencing token')).toMatchObject({ 'rejected writes': '0', 'extra vouchers': '0 ?' });
-  expect((await steps()).filter((line) => line.startsWith(`${holder} `)).at(-1)).toBe(`${holder} is killed`);
-});
-
-it('does not count the repeated address check of a killed holder as a fault', async () => {
-  await disturbHolder('Payment callback', 'all three layers', 'Kill');
-  expect(await figuresOf('all three layers')).toMatchObject({ faults: '0 ✓' });
-});
-
 it('keeps the keyboard focus through Run, Kill and Stop', async () => {
   await openScenario(page, 'Transfer');
   await demo.freeze();

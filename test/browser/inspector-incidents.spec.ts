@@ -77,9 +77,8 @@ describe.each([
   const respond = (status: number, headers = {}) => void (interfere = (each) => each.writeHead(status, headers).end());
 
   /** Opens the dialog of a row, and types its key as the page shows it. */
-  async function confirm(row = rows().filter({ hasNotText: 'price-feed' }).last()): Promise<void> {
-    const key = await row.locator('.key').innerText();
-    await row.getByRole('button').press('Enter');
+  async function confirm(key = 'order:1'): Promise<void> {
+    await rows().filter({ hasText: key }).getByRole('button').press('Enter');
     await page.keyboard.insertText(key);
   }
 
@@ -89,17 +88,19 @@ describe.each([
   }
 
   it.each(['/locks', '/locks/'])('releases keys with spaces and newlines as they are shown at %s', async (path) => {
-    const keys = ['order:7', 'order:7 ', 'a  b', 'a\nb'];
-    await open(keys, {}, path);
-    for (const key of keys.toReversed()) {
-      await confirm();
-      expect(await outcome()).toMatch(/was released\.$/);
+    const keys = new Map([
+      ['order:7 ', '"order:7 "'],
+      ['a  b', '"a \\u0020b"'],
+      ['a\nb', '"a\\nb"'],
+    ]);
+    await open(['order:7', ...keys.keys()], {}, path);
+    for (const [key, shown] of keys) {
+      await confirm(shown);
+      expect(await outcome()).toBe(`${shown} was released.`);
       expect(await locks.inspect(key)).toBeUndefined();
-      await rows()
-        .nth(keys.indexOf(key) + 1)
-        .waitFor({ state: 'detached' });
       await page.evaluate("document.getElementById('news').replaceChildren()");
     }
+    expect(await locks.inspect('order:7')).toBeDefined();
   });
 
   it('does not evict a call that has acquired the key since the dialog was opened', async () => {
@@ -144,8 +145,9 @@ describe.each([
   });
 
   it('confirms a release in view, also of a long key at the end of a list on a phone', async () => {
-    await open([...many, `order:${'x'.repeat(129)}`], PHONE);
-    await confirm();
+    const key = `order:${'x'.repeat(129)}`;
+    await open([...many, key], PHONE);
+    await confirm(key);
     expect(await barriersOf(page)).toEqual([]);
     await outcome();
     await rows()

@@ -43,7 +43,7 @@ it('can be read on a phone', async () => {
 
 it.each([
   ['/', 'fencing', 'Fencing tokens close the gap'],
-  ['/zh/', '幂等', '三层防护'],
+  ['/zh/', '约束', '三层防护'],
 ])('finds pages by their words, from %s', async (place, word, heading) => {
   const page = await browser.open(url + place);
   await page.waitForLoadState('networkidle');

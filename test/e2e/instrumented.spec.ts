@@ -360,11 +360,7 @@ describe.each([
       jobs: [{ name: 'report' }, { name: 'sync' }],
     });
     expect(body.recent).not.toEqual([]);
-    const release = {
-      store: 'default',
-      key: 'order:7',
-      holders: [{ holder: 'one', token: String(lock.fencingToken) }],
-    };
+    const release = { store: 'default', key: lock.key, acquisitions: body.locks.rows[0].acquisitions };
     await http.post('/locks/release').set('Sec-Fetch-Site', 'same-origin').send(release).expect(200);
     expect(await fleet.store.inspect('order:7')).toBeUndefined();
   });

@@ -1,5 +1,8 @@
 // The options and the output of the demo. `npm run demo` checks the verdict of every strategy by itself.
-import { expect, it, jest } from '@jest/globals';
+import { beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import type { RunResult } from '../../tools/demo/src/harness/demo-contract.js';
 import { hasServer } from '../../tools/servers/binaries.mjs';
 import { demo, demoWith, EXPECTED, runs, TIMEOUT_MS } from './demo-command.js';
 
@@ -55,6 +58,40 @@ it('names the reason why an instance has not started', async () => {
   await expect(demoWith(env, ['transfer/together'])).rejects.toThrow(
     /The demo failed: instance-\d exited during start-up: Error: the disk is full/,
   );
+});
+
+describe('when a visitor disturbs the holder', () => {
+  // It compiles the demo.
+  beforeAll(() => demo('flash-sale/update'));
+
+  async function visit(action: 'kill' | 'pause', ...paths: string[]) {
+    const args = ['test/faults/demo-visitor.mjs', action, ...paths];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { env: { ...process.env, NODE_OPTIONS: '' } });
+    return JSON.parse(stdout) as (RunResult & { holder: string; lines: string[] })[];
+  }
+
+  it('a killed run is not concurrent with the next, and a later run does not mention it', async () => {
+    const [killed, later] = await visit('kill', 'cluster-cron/without-overlapping', 'cluster-cron/without-overlapping');
+    expect(killed).toMatchObject({ figures: { atOnce: 1 }, faults: 0 });
+    expect(killed!.lines).toContain(`${killed!.holder} is killed`);
+    expect(later!.lines.join()).not.toMatch(/takes over|killed/);
+  });
+
+  it('two vouchers come with two concurrent holders', async () => {
+    expect(await visit('pause', 'settlement/renewed')).toMatchObject([
+      { figures: { atOnce: 2, vouchers: 2 }, faults: 1 },
+    ]);
+  });
+
+  it('a killed holder makes no late write, and its run does not pass', async () => {
+    const { holder, lines, ...result } = (await visit('kill', 'settlement/fenced'))[0]!;
+    expect(result).toMatchObject({ figures: { refused: 0, vouchers: 1 }, faults: 0, ok: false });
+    expect(lines.findLast((line) => line.startsWith(`${holder} `))).toBe(`${holder} is killed`);
+  });
+
+  it('the address check that a killed holder leaves to its successor is no fault', async () => {
+    expect(await visit('kill', 'payment-callback/all-layers')).toMatchObject([{ faults: 0, ok: true }]);
+  });
 });
 
 it('writes the table to a pipe, but no progress', async () => {
