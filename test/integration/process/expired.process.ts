@@ -7,7 +7,7 @@ import { DEFAULT_HAND_OFF } from '../../../lib/core/engine/holding/hand-off.js';
 import { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
-import { LockService } from '../../../lib/index.js';
+import { isLockError, LockService } from '../../../lib/index.js';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -39,8 +39,14 @@ const locks = new LockService(new LockRuntime(engine, { ...DEFAULT_LOCK_OPTIONS,
 
 async function letExpire(index: number): Promise<void> {
   const permits = store.modes.includes('permits') ? 1 + (index % 2) : 1;
-  const lock = await locks.acquire(randomBytes(KEY_BYTES / 2).toString('hex'), { ttl: '500ms', renew: false, permits });
-  await until(() => lock.signal.aborted);
+  const key = randomBytes(KEY_BYTES / 2).toString('hex');
+  try {
+    const lock = await locks.acquire(key, { ttl: '500ms', renew: false, permits });
+    await until(() => lock.signal.aborted);
+  } catch (error) {
+    // On a busy machine, it can expire between its grant and the return of acquire().
+    if (!isLockError(error, 'LOCK_LOST')) throw error;
+  }
 }
 
 async function heapAfter(waves: number): Promise<number> {
