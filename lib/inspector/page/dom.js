@@ -30,7 +30,7 @@ export function showAll(parent, items, { idOf, create, update }) {
   });
 }
 
-/** A control that has lost the focus, and the passive element that has it instead. */
+/** A control that has lost the focus, and the element with `tabindex="-1"` that has it meanwhile. */
 let displaced;
 
 /**
