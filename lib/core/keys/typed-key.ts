@@ -1,5 +1,6 @@
 // Reads a key or a prefix as an operator types it. Any text can be a key, so the text itself is always looked up too.
 import { parseJson } from '../../utils/parse-json.js';
+import { unicodeEscape } from '../../utils/printable.js';
 
 /** `*` of a shell or of Redis, `%` of SQL, or `.*` of a regular expression. */
 const FINAL_WILDCARD = /(?:\.[*+]\$?|\*\*?|%)$/;
@@ -10,14 +11,13 @@ const REDIS_NAME = /^"?\{[^{}]+?::(.*?)(?:\}(?::queue|:holders)?)?"?$/s;
 /** The start of an ID. The engine converts only a whole one to lower case. */
 const FINAL_DIGITS = /(?<![\dA-Za-z%-])[\dA-F-]+$/;
 
-/** What a reader cannot see or count. A single space between other characters is neither. */
+/** Control and zero-width characters, whitespace other than a space, and each space that follows another. */
 const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|(?<= ) /gu;
 
 /** Returns a key in a form that can be typed as it is seen: unchanged if possible, otherwise as a JSON string. */
 export function typeable(key: string): string {
   if (key.search(INVISIBLE) < 0 && !/^[ "]| $/.test(key)) return key;
-  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  return JSON.stringify(key).replace(INVISIBLE, (character) => character.split('').map(escape).join(''));
+  return JSON.stringify(key).replace(INVISIBLE, unicodeEscape);
 }
 
 /** Reverses {@link typeable}, and the escapes of a log line. The quotes are optional. */
