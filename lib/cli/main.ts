@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
-import { modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
+import { holdersOf, modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX } from '../core/jobs/tick.js';
@@ -238,7 +238,7 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
   const { runtime } = locks;
   const owners = sure ? undefined : ownersOf(found);
   if (!sure) {
-    const holders = (found.holders ?? [found]).map(({ label, owner }) => label ?? owner ?? 'an unknown holder');
+    const holders = holdersOf(found).map(({ label, owner }) => label ?? owner ?? 'an unknown holder');
     const risk =
       holders.length > 1
         ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
@@ -257,10 +257,10 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
 
 /** Returns one table row per holder. */
 function linesOf(found: ListedKey): string[][] {
-  const { key, waiters, limit = 1, holders = [found] } = found;
+  const { key, waiters, limit = 1 } = found;
   const { kind } = modeOf(limit);
   const mode = kind === 'permits' ? `${limit} permits` : kind;
-  return holders.map(({ label, owner, age, remaining, fence }) => [
+  return holdersOf(found).map(({ label, owner, age, remaining, fence }) => [
     printable(key),
     printable(label ?? owner ?? '-'),
     seconds(age),

@@ -1,6 +1,6 @@
 // The JSON that the page receives on each refresh.
 import { createHash, createHmac, randomBytes } from 'node:crypto';
-import { modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
+import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
 import type { WaitingCalls } from '../core/engine/lock-engine.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
@@ -126,14 +126,14 @@ export function acquisitionOf(store: string, key: string, owner: string): string
 }
 
 export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {
-  const { key, limit = 1, holders = [lock], waiting } = lock;
+  const { key, limit = 1, waiting } = lock;
   return {
     id: hashOf(`${store}\n${key}`),
     ...name,
     ...shownHolder(lock),
     mode: modeOf(limit).kind,
     limit: limit === Infinity ? null : limit,
-    holders: holders.map(shownHolder),
+    holders: holdersOf(lock).map(shownHolder),
     acquisitions: ownersOf(lock)?.map((owner) => acquisitionOf(store, key, owner)) ?? null,
     waiting,
   };

@@ -1,5 +1,5 @@
 import { Inject, Injectable, Logger } from '@nestjs/common';
-import type { StoreHolder } from '../core/contract/index.js';
+import { holdersOf, type StoreHolder } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import { CLAIM_PREFIX } from '../core/jobs/tick.js';
@@ -67,7 +67,7 @@ export class LockReleases {
     if (released === false) return 'ended';
     const now = await runtime.engine.inspect(backend, key).catch(ifUnavailable('unknown'));
     if (now === 'unknown') return now;
-    const remaining = new Set(now && (now.holders ?? [now]).map(({ owner }) => owner));
+    const remaining = new Set(holdersOf(now).map(({ owner }) => owner));
     return owners.some((owner) => remaining.has(owner)) ? 'unknown' : 'ended';
   }
 
@@ -83,7 +83,7 @@ export class LockReleases {
     for (const key of new Set(spellings.filter(isKey).map(canonicalKey))) {
       const found = await this.locks.runtime.engine.inspect(backend, key);
       if (found === undefined) continue;
-      const all = found.holders ?? [found];
+      const all = holdersOf(found);
       const holders = all.flatMap(({ owner, ...holder }) =>
         owner !== undefined && named.has(acquisitionOf(backend.name, key, owner)) ? { owner, ...holder } : [],
       );

@@ -1,5 +1,6 @@
 import {
   EXCLUSIVE,
+  holdersOf,
   type AcquireRequest,
   type AcquireResult,
   type Clock,
@@ -155,7 +156,7 @@ export class TestLocks {
    */
   lose(key: string): void {
     const now = this.#memory.inspectSync(canonicalKey(key));
-    const holds = (now?.holders ?? [now]).flatMap((holder) => this.#holds.get(holder?.owner ?? '') ?? []);
+    const holds = holdersOf(now).flatMap(({ owner = '' }) => this.#holds.get(owner) ?? []);
     if (holds.every(({ onLost }) => onLost === undefined)) {
       const instead = now === undefined ? 'nobody holds it' : `"${now.label}" holds it, and no callback runs under it`;
       throw new Error(

@@ -242,6 +242,11 @@ export interface StoreInspection extends StoreHolder {
   readonly limit?: number | undefined;
 }
 
+/** Returns the holders of an inspected key, in any mode. A free key has none. */
+export function holdersOf(found: StoreInspection | undefined): readonly StoreHolder[] {
+  return found === undefined ? [] : (found.holders ?? [found]);
+}
+
 /**
  * The argument of {@link LockStore.list}.
  *

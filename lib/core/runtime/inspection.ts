@@ -1,4 +1,4 @@
-import type { ListRequest, StoreHolder, StoreInspection } from '../contract/index.js';
+import { holdersOf, type ListRequest, type StoreHolder, type StoreInspection } from '../contract/index.js';
 import type { Backend } from '../engine/backend/backend.js';
 import { fencingToken } from '../engine/holding/hand-off.js';
 import type { LockEngine } from '../engine/lock-engine.js';
@@ -73,12 +73,12 @@ export async function list(engine: LockEngine, backend: Backend, request: ListRe
 
 /** Returns the owner tokens of a key's holders in sorted order, or `undefined` unless the store reports them all. */
 export function ownersOf(found: StoreInspection): string[] | undefined {
-  const owners = (found.holders ?? [found]).map(({ owner }) => owner);
+  const owners = holdersOf(found).map(({ owner }) => owner);
   return owners.every((owner) => owner !== undefined) ? owners.sort() : undefined;
 }
 
 function toInspection(engine: LockEngine, backend: Backend, key: string, found: StoreInspection): LockInspection {
-  const { waiters, limit = 1, holders = [found] } = found;
+  const { waiters, limit = 1 } = found;
   return {
     key,
     store: backend.name,
@@ -86,7 +86,7 @@ function toInspection(engine: LockEngine, backend: Backend, key: string, found: 
     waiters,
     localWaiters: engine.localWaiters(backend, key),
     limit,
-    holders: holders.map(toHolder),
+    holders: holdersOf(found).map(toHolder),
   };
 }
 

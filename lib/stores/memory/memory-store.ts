@@ -1,5 +1,6 @@
 import {
   EXCLUSIVE,
+  holdersOf,
   isListed,
   leaseDeadline,
   systemClock,
@@ -177,9 +178,8 @@ export class MemoryStore implements LockStore {
 
   async forceRelease(key: string, only?: string): Promise<boolean> {
     if (only !== undefined) return this.#release(key, only);
-    const found = this.inspectSync(key);
-    const owners = (found?.holders ?? [found]).map((holder) => holder?.owner ?? '');
-    return owners.map((owner) => this.#release(key, owner)).some(Boolean);
+    const holders = holdersOf(this.inspectSync(key));
+    return holders.map(({ owner = '' }) => this.#release(key, owner)).some(Boolean);
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { leaseDeadline, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
+import { holdersOf, leaseDeadline, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import type { ConformanceContext } from './conformance-context.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
@@ -118,7 +118,7 @@ async function assertGranted(store: LockStore, hold: StoreHold, ttl: number, nam
   );
   const seen = await store.inspect(hold.key);
   assert.ok(seen, `${name} has left the key free`);
-  const { remaining = ttl } = (seen.holders ?? [seen]).find(({ owner }) => owner === hold.owner) ?? {};
+  const { remaining = ttl } = holdersOf(seen).find(({ owner }) => owner === hold.owner) ?? {};
   assert.ok(hold.validUntil <= performance.now() + remaining, `${name} is valid for longer than the store keeps it`);
   assert.ok(remaining < ttl * 1.05, `${name} keeps the key for ${remaining} ms, but its ttl is ${ttl} ms`);
 }

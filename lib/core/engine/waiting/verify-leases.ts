@@ -1,4 +1,5 @@
 import { sleep, type Clock } from '../../../utils/clock.js';
+import { holdersOf } from '../../contract/index.js';
 import type { Backend } from '../backend/backend.js';
 import { checkedInspect } from '../backend/reply-validation.js';
 import type { Lease } from '../holding/lease.js';
@@ -31,8 +32,7 @@ export async function verifyLeases({ store }: Backend, key: string, leases: read
   if (live.length === 0) return;
   let owners: ReadonlySet<string | undefined>;
   try {
-    const found = await checkedInspect(store, key);
-    owners = new Set(found && (found.holders ?? [found]).map(({ owner }) => owner));
+    owners = new Set(holdersOf(await checkedInspect(store, key)).map(({ owner }) => owner));
   } catch {
     // Renewals report an outage.
     return;
