@@ -76,11 +76,11 @@ export default {
     layer('foundation-knows-no-engine', lib(...FOUNDATION), FOUNDATION),
     layer('engine-knows-only-the-foundation', lib('core/engine'), [...FOUNDATION, 'core/engine']),
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
-    layer('nest-knows-only-core-and-sql', lib('nest'), ['utils', 'core', 'sql', 'nest']),
-    layer('sql-knows-only-the-foundation', lib('sql'), [...FOUNDATION, 'sql']),
+    layer('nest-knows-only-core-and-sql-access', lib('nest'), ['utils', 'core', 'sql-access', 'nest']),
+    layer('sql-access-knows-only-the-foundation', lib('sql-access'), [...FOUNDATION, 'sql-access']),
     layer('stores-know-no-engine-and-no-other-family', '^lib/stores/([^/]+)/', [
       ...FOUNDATION,
-      'sql',
+      'sql-access',
       'stores/($1|common)',
     ]),
     {
@@ -95,8 +95,8 @@ export default {
       from: { path: lib(store) },
       to: { path: lib(...STORES), pathNot: lib(store) },
     })),
-    layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql', 'fencing']),
-    layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql', 'transaction']),
+    layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql-access', 'fencing']),
+    layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql-access', 'transaction']),
     layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',
@@ -105,7 +105,7 @@ export default {
         path: lib(
           'utils',
           'core',
-          'sql',
+          'sql-access',
           'stores',
           'fencing',
           'transaction',

@@ -16,7 +16,7 @@ import {
 import { ownersOf } from '../core/runtime/inspection.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
-import { schemaStatements } from '../sql/tables/schema.js';
+import { schemaStatements } from '../sql-access/tables/schema.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 import { jobsCommand } from './jobs-command.js';

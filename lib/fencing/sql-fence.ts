@@ -1,6 +1,6 @@
 import { LockFencedError, LockUnavailableError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
-import { executorOf, type Executor, type SqlClient } from '../sql/executor.js';
+import { executorOf, type Executor, type SqlClient } from '../sql-access/executor.js';
 import { show } from '../utils/show.js';
 import { fencedError, tokenOf, type Fenced } from './fence.js';
 

@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { saysTransactionEnded, serverError } from '../sql/library-errors.js';
-import { IS_READ_ONLY, TOKEN_ROWS } from '../sql/mysql-fragments.js';
-import { readBigint, readBoolean, readNumber, readText } from '../sql/results.js';
-import type { Row } from '../sql/tables/declaration.js';
-import { engineHazard } from '../sql/tables/mysql-ddl.js';
+import { saysTransactionEnded, serverError } from '../sql-access/library-errors.js';
+import { IS_READ_ONLY, TOKEN_ROWS } from '../sql-access/mysql-fragments.js';
+import { readBigint, readBoolean, readNumber, readText } from '../sql-access/results.js';
+import type { Row } from '../sql-access/tables/declaration.js';
+import { engineHazard } from '../sql-access/tables/mysql-ddl.js';
 import { section } from '../utils/pages.js';
 import {
   deadlock,

@@ -11,10 +11,10 @@ import {
   type Duration,
 } from '../core/options/index.js';
 import { checkCodec, DEFAULT_MAX_SIZE, type ResultCodec } from '../core/result-codec.js';
-import { transactionOf, type SqlClient } from '../sql/executor.js';
-import { DEFAULT_TABLES, lockTables } from '../sql/table-names.js';
-import { mysqlDdl } from '../sql/tables/mysql-ddl.js';
-import { postgresDdl } from '../sql/tables/postgres-ddl.js';
+import { transactionOf, type SqlClient } from '../sql-access/executor.js';
+import { DEFAULT_TABLES, lockTables } from '../sql-access/table-names.js';
+import { mysqlDdl } from '../sql-access/tables/mysql-ddl.js';
+import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { CALL_SITE, serverTable, sqliteTable, type OnceTable } from './once-table.js';

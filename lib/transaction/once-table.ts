@@ -1,11 +1,11 @@
 // Locks, reads and writes the rows of onceInTransaction() on each database.
 import { detailOf, LockContendedError, LockUnavailableError } from '../core/errors/index.js';
-import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql/executor.js';
-import { keyHash, readableKey } from '../sql/key-hash.js';
-import { saysTransactionEnded, serverError, sqliteSays } from '../sql/library-errors.js';
-import { displayText } from '../sql/postgres-fragments.js';
-import { readText } from '../sql/results.js';
-import type { Row } from '../sql/tables/declaration.js';
+import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
+import { keyHash, readableKey } from '../sql-access/key-hash.js';
+import { saysTransactionEnded, serverError, sqliteSays } from '../sql-access/library-errors.js';
+import { displayText } from '../sql-access/postgres-fragments.js';
+import { readText } from '../sql-access/results.js';
+import type { Row } from '../sql-access/tables/declaration.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import { ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { rowsOf } from './transaction-lock.js';

@@ -2,9 +2,9 @@ import { systemClock } from '../core/contract/index.js';
 import { bounded } from '../core/deadline.js';
 import { isLockError, LockContendedError, LockErrorCode, LockUnavailableError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
-import type { TransactionExecutor } from '../sql/executor.js';
-import { keyHash, readableKey } from '../sql/key-hash.js';
-import type { Row } from '../sql/tables/declaration.js';
+import type { TransactionExecutor } from '../sql-access/executor.js';
+import { keyHash, readableKey } from '../sql-access/key-hash.js';
+import type { Row } from '../sql-access/tables/declaration.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 /**

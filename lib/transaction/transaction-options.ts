@@ -1,7 +1,7 @@
 import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../core/options/index.js';
-import type { Executor } from '../sql/executor.js';
-import { DEFAULT_TABLES, lockTables, schemaName, type LockTables } from '../sql/table-names.js';
-import type { TableUser } from '../sql/tables/table-errors.js';
+import type { Executor } from '../sql-access/executor.js';
+import { DEFAULT_TABLES, lockTables, schemaName, type LockTables } from '../sql-access/table-names.js';
+import type { TableUser } from '../sql-access/tables/table-errors.js';
 import { show } from '../utils/show.js';
 
 /**

@@ -2,8 +2,8 @@
 // lock. No server tells whether there is one yet, so the level alone decides.
 import { within } from '../../core/deadline.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
-import { transactionOf } from '../../sql/executor.js';
-import { readText } from '../../sql/results.js';
+import { transactionOf } from '../../sql-access/executor.js';
+import { readText } from '../../sql-access/results.js';
 import { CurrentRequest } from '../interceptors/current-request.js';
 import { isOpenTransaction, unlessItThrows } from './library-objects.js';
 

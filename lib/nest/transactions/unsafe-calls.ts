@@ -4,8 +4,8 @@ import { limitOf } from '../../core/engine/lock-request.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { executorOf } from '../../sql/executor.js';
-import { MYSQL_STATUS } from '../../sql/results.js';
+import { executorOf } from '../../sql-access/executor.js';
+import { MYSQL_STATUS } from '../../sql-access/results.js';
 import { isInRepeatableRead, openBeginOf, type Begin } from './isolation.js';
 import { fieldOf, hasMembers, isMysqlConnection, isOpenTransaction, unlessItThrows } from './library-objects.js';
 

@@ -1,4 +1,4 @@
-import type { TableUser } from '../../sql/tables/table-errors.js';
+import type { TableUser } from '../../sql-access/tables/table-errors.js';
 import { section } from '../../utils/pages.js';
 import { checkRisks, EFFECT_OF_LOSS, type DataLossOptions } from '../common/data-loss.js';
 

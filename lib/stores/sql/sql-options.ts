@@ -11,8 +11,8 @@ import {
   type Rule,
   type ServerUrl,
 } from '../../core/options/index.js';
-import { copyOf } from '../../sql/libraries/common/settings.js';
-import { DEFAULT_TABLES, lockTables } from '../../sql/table-names.js';
+import { copyOf } from '../../sql-access/libraries/common/settings.js';
+import { DEFAULT_TABLES, lockTables } from '../../sql-access/table-names.js';
 import { show } from '../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../common/data-loss.js';
 import { plainWord, type Refuse } from '../common/url-parameters.js';

@@ -1,6 +1,6 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
-import { keyHash, readableKey } from '../../sql/key-hash.js';
-import { readText, unlessNull } from '../../sql/results.js';
+import { keyHash, readableKey } from '../../sql-access/key-hash.js';
+import { readText, unlessNull } from '../../sql-access/results.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';

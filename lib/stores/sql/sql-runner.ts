@@ -1,7 +1,7 @@
 import { isLockError, LockErrorCode, LockStoreError } from '../../core/errors/index.js';
-import type { LockTables } from '../../sql/table-names.js';
-import { ensureTables, faultOf } from '../../sql/tables/ensure-tables.js';
-import type { TableUser } from '../../sql/tables/table-errors.js';
+import type { LockTables } from '../../sql-access/table-names.js';
+import { ensureTables, faultOf } from '../../sql-access/tables/ensure-tables.js';
+import type { TableUser } from '../../sql-access/tables/table-errors.js';
 import { checkRisks, crashRisk } from '../common/data-loss.js';
 import { checkRecreation } from './dropped-tables.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';

@@ -1,7 +1,7 @@
 import type { LockError } from '../../core/errors/index.js';
-import type { LockTables } from '../../sql/table-names.js';
-import type { ServerDdl } from '../../sql/tables/declaration.js';
-import type { TableUser } from '../../sql/tables/table-errors.js';
+import type { LockTables } from '../../sql-access/table-names.js';
+import type { ServerDdl } from '../../sql-access/tables/declaration.js';
+import type { TableUser } from '../../sql-access/tables/table-errors.js';
 import type { DataLossOptions, LossySetting } from '../common/data-loss.js';
 import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';

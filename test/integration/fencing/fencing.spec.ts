@@ -23,7 +23,7 @@ import {
   type SqlAdapter,
   type SqlClient,
 } from '../../../lib/fencing/index.js';
-import { executorOf, type Executor } from '../../../lib/sql/executor.js';
+import { executorOf, type Executor } from '../../../lib/sql-access/executor.js';
 import { exampleWith, runnable, type Example } from '../../support/documentation.js';
 import { everyInterleaving, type Step } from '../../support/interleavings.js';
 import { postgresOwners } from '../../support/orms/owners.mjs';

@@ -4,7 +4,7 @@ import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { fencedRow } from '../../../lib/fencing/index.js';
-import { transactionOf } from '../../../lib/sql/executor.js';
+import { transactionOf } from '../../../lib/sql-access/executor.js';
 import {
   lockInTransaction,
   LockTransactionError,

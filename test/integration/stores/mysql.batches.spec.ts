@@ -1,7 +1,7 @@
 import { afterAll, afterEach, expect, it, jest } from '@jest/globals';
 import mysql from 'mysql2/promise';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import { keyHash } from '../../../lib/sql/key-hash.js';
+import { keyHash } from '../../../lib/sql-access/key-hash.js';
 import { mysqlStore, type MysqlStoreOptions } from '../../../lib/stores/sql/mysql/index.js';
 import { MysqlConnection } from '../../../lib/stores/sql/mysql/mysql-connection.js';
 import { useCleanUps } from '../../support/clean-ups.js';

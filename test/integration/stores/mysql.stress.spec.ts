@@ -3,7 +3,7 @@ import callbackMysql from 'mysql2';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
 import { modeOf } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
-import { keyHash } from '../../../lib/sql/key-hash.js';
+import { keyHash } from '../../../lib/sql-access/key-hash.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { MysqlServer } from '../../../tools/servers/mysql-server.js';
 import { blockedSessions } from '../../support/stores/mysql-waits.js';

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, describe, expect, it, jest } from '@jest/globals';
 import pg from 'pg';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
-import { keyHash } from '../../../lib/sql/key-hash.js';
+import { keyHash } from '../../../lib/sql-access/key-hash.js';
 import { postgresRecords, postgresStore, type PostgresStoreOptions } from '../../../lib/stores/sql/postgres/index.js';
 import { PostgresBackend } from '../../support/stores/postgres-backend.js';
 import { newOwner, request, take } from '../../support/stores/requests.js';

@@ -3,7 +3,7 @@ import { afterAll, describe, expect, test } from '@jest/globals';
 import pg from 'pg';
 import { modeOf } from '../../../lib/core/contract/index.js';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { deleteUnlocked } from '../../../lib/sql/postgres-fragments.js';
+import { deleteUnlocked } from '../../../lib/sql-access/postgres-fragments.js';
 import {
   postgresRecords,
   postgresSchema,

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
-import { keyHash } from '../../../lib/sql/key-hash.js';
+import { keyHash } from '../../../lib/sql-access/key-hash.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 import { PostgresClientPool } from '../../../lib/stores/sql/postgres/postgres-pool.js';

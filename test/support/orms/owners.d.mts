@@ -1,4 +1,4 @@
-import type { PoolOwner } from '../../../lib/sql/libraries/common/client.js';
+import type { PoolOwner } from '../../../lib/sql-access/libraries/common/client.js';
 import type { RedisClient } from '../../../lib/stores/redis/store/index.js';
 
 export type OpenOwner = (url: string, sql?: string) => Promise<{ readonly pool: unknown; close(): Promise<unknown> }>;

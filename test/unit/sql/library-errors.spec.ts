@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { saysTransactionEnded, serverError } from '../../../lib/sql/library-errors.js';
+import { saysTransactionEnded, serverError } from '../../../lib/sql-access/library-errors.js';
 
 const error = (message: string, fields: object): Error => Object.assign(new Error(message), fields);
 const pg = error('deadlock detected', { code: '40P01' });

@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { schemaStatements } from '../../../lib/sql/tables/schema.js';
+import { schemaStatements } from '../../../lib/sql-access/tables/schema.js';
 
 it.each([
   ['postgres', { feature: 'jobs' }, /feature is 'jobs'/],

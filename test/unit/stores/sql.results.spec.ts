@@ -1,5 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
-import { readBigint, readBoolean, readNumber, readRows, readText, unlessNull } from '../../../lib/sql/results.js';
+import {
+  readBigint,
+  readBoolean,
+  readNumber,
+  readRows,
+  readText,
+  unlessNull,
+} from '../../../lib/sql-access/results.js';
 
 const notUnderstood = expect.objectContaining({
   code: 'LOCK_STORE',

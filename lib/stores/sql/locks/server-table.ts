@@ -1,7 +1,7 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
-import { keyHash, readableKey } from '../../../sql/key-hash.js';
-import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql/results.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { keyHash, readableKey } from '../../../sql-access/key-hash.js';
+import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql-access/results.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { Batcher } from '../../common/batcher.js';
 import { BlockedKeys } from '../../common/blocked-keys.js';

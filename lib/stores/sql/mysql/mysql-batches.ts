@@ -1,6 +1,6 @@
-import { NOW, ON_PRIMARY, placeholders, WITHOUT_SAFE_UPDATES } from '../../../sql/mysql-fragments.js';
-import { readBigint, readText } from '../../../sql/results.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { NOW, ON_PRIMARY, placeholders, WITHOUT_SAFE_UPDATES } from '../../../sql-access/mysql-fragments.js';
+import { readBigint, readText } from '../../../sql-access/results.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import { BatchDeclined } from '../../common/batcher.js';
 import type { HashedAcquisition, HashedOwner, LockBatches } from '../locks/lock-dialect.js';
 import { parameters, statement, type RunSql } from '../statement.js';

@@ -1,6 +1,13 @@
 import { LockStoreError } from '../../../core/errors/index.js';
-import { IS_READ_ONLY } from '../../../sql/mysql-fragments.js';
-import { MYSQL_PLAIN, MYSQL_STATUS, notUnderstood, readBigint, readNumber, readRows } from '../../../sql/results.js';
+import { IS_READ_ONLY } from '../../../sql-access/mysql-fragments.js';
+import {
+  MYSQL_PLAIN,
+  MYSQL_STATUS,
+  notUnderstood,
+  readBigint,
+  readNumber,
+  readRows,
+} from '../../../sql-access/results.js';
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../statement.js';
 import type { MysqlClient, MysqlReply } from './mysql-driver.js';

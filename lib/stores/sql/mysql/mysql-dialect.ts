@@ -10,9 +10,9 @@ import {
   placeholders,
   TOKEN_ROWS,
   WITHOUT_SAFE_UPDATES,
-} from '../../../sql/mysql-fragments.js';
-import { readBoolean, readText } from '../../../sql/results.js';
-import type { LockTables } from '../../../sql/table-names.js';
+} from '../../../sql-access/mysql-fragments.js';
+import { readBoolean, readText } from '../../../sql-access/results.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';

@@ -9,8 +9,8 @@ import {
   ON_PRIMARY,
   text,
   TOKEN_ROWS,
-} from '../../../sql/mysql-fragments.js';
-import type { LockTables } from '../../../sql/table-names.js';
+} from '../../../sql-access/mysql-fragments.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import { ForgetfulMap } from '../../../utils/forgetful-map.js';
 import { ENTRY_START, newVersion } from '../locks/holder-list.js';
 import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';

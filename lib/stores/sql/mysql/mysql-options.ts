@@ -1,6 +1,6 @@
 import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
-import { poolSource, type PoolOwner } from '../../../sql/executor.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { poolSource, type PoolOwner } from '../../../sql-access/executor.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import {
   addressOf,
   connection,

@@ -1,6 +1,6 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { readNumber, readText } from '../../../sql/results.js';
+import { readNumber, readText } from '../../../sql-access/results.js';
 import { ClientPool, MAX_IDLE_MS } from '../pool/client-pool.js';
 import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';

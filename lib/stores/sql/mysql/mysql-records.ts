@@ -1,6 +1,6 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { bytes, deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql/mysql-fragments.js';
-import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import { bytes, deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql-access/mysql-fragments.js';
+import { DEFAULT_TABLES } from '../../../sql-access/table-names.js';
 import { acquired, EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement, type SqlResult } from '../statement.js';

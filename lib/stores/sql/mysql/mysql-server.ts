@@ -1,6 +1,6 @@
 import { LockOptionsError } from '../../../core/errors/index.js';
-import { readText, unlessNull } from '../../../sql/results.js';
-import { mysqlDdl } from '../../../sql/tables/mysql-ddl.js';
+import { readText, unlessNull } from '../../../sql-access/results.js';
+import { mysqlDdl } from '../../../sql-access/tables/mysql-ddl.js';
 import type { RunSql } from '../statement.js';
 import type { SqlServer } from '../sql-server.js';
 import { isConflict, setOnOwnPool, toLockError } from './mysql-errors.js';

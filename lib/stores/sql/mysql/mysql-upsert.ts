@@ -1,5 +1,5 @@
 // The parts of the statement that acquires keys. Their named parameters are those of `LockStatements`.
-import { EPOCH, later, NOW, text, TOKEN_ROWS } from '../../../sql/mysql-fragments.js';
+import { EPOCH, later, NOW, text, TOKEN_ROWS } from '../../../sql-access/mysql-fragments.js';
 
 export const LABEL = `LEFT(${text('@label')}, 255)`;
 

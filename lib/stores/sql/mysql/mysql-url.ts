@@ -1,5 +1,5 @@
 import { isObject } from '../../../core/options/index.js';
-import { copyOf } from '../../../sql/libraries/common/settings.js';
+import { copyOf } from '../../../sql-access/libraries/common/settings.js';
 import { parseJson } from '../../../utils/parse-json.js';
 import { joinUrl, plainWord, splitUrl, type Refuse, type UrlParameter } from '../../common/url-parameters.js';
 import type { DriverConfig } from '../sql-options.js';

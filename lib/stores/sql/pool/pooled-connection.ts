@@ -1,6 +1,6 @@
 import { Deadline } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
-import { readBoolean } from '../../../sql/results.js';
+import { readBoolean } from '../../../sql-access/results.js';
 import type { SqlResult } from '../statement.js';
 
 /** Reports that a connection leads to a replica or a demoted primary. */

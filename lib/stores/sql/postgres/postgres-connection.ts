@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { systemClock } from '../../../core/contract/index.js';
-import { IS_READ_ONLY } from '../../../sql/postgres-fragments.js';
-import { PG_PLAIN } from '../../../sql/results.js';
+import { IS_READ_ONLY } from '../../../sql-access/postgres-fragments.js';
+import { PG_PLAIN } from '../../../sql-access/results.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import { PooledConnection, type Lender } from '../pool/pooled-connection.js';
 import type { SqlResult } from '../statement.js';

@@ -1,6 +1,6 @@
-import { deleteUnlocked, DURABLY, nextToken } from '../../../sql/postgres-fragments.js';
-import { readBigint, readBoolean, readText, unlessNull } from '../../../sql/results.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { deleteUnlocked, DURABLY, nextToken } from '../../../sql-access/postgres-fragments.js';
+import { readBigint, readBoolean, readText, unlessNull } from '../../../sql-access/results.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements } from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';

@@ -1,5 +1,5 @@
 import { detailOf, isLockError, LockOptionsError, LockStoreError, type LockError } from '../../../core/errors/index.js';
-import { READ_ONLY } from '../../../sql/postgres-fragments.js';
+import { READ_ONLY } from '../../../sql-access/postgres-fragments.js';
 
 const REASONS: Partial<Record<string, string>> = {
   '22P05': 'an encoding lacks a character',

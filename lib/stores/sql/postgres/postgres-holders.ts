@@ -1,6 +1,6 @@
-import { DURABLY, nextToken } from '../../../sql/postgres-fragments.js';
-import { notUnderstood, readBigint, readText } from '../../../sql/results.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import { DURABLY, nextToken } from '../../../sql-access/postgres-fragments.js';
+import { notUnderstood, readBigint, readText } from '../../../sql-access/results.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import { ENTRY_START, newVersion } from '../locks/holder-list.js';
 import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
 import type { HolderUpdate } from '../locks/lock-table.js';

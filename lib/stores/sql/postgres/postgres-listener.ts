@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { readNumber } from '../../../sql/results.js';
+import { readNumber } from '../../../sql-access/results.js';
 import { backoff } from '../../../utils/backoff.js';
 import type { SqlListener } from '../sql-server.js';
 import type { PostgresConnection } from './postgres-connection.js';

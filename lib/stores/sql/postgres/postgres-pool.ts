@@ -1,4 +1,4 @@
-import { readBigint, readNumber, unlessNull } from '../../../sql/results.js';
+import { readBigint, readNumber, unlessNull } from '../../../sql-access/results.js';
 import { ClientPool, type PoolSettings } from '../pool/client-pool.js';
 import type { Lender, SessionId } from '../pool/pooled-connection.js';
 import type { RunSql } from '../statement.js';

@@ -1,6 +1,6 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { deleteUnlocked, DURABLY } from '../../../sql/postgres-fragments.js';
-import { DEFAULT_TABLES } from '../../../sql/table-names.js';
+import { deleteUnlocked, DURABLY } from '../../../sql-access/postgres-fragments.js';
+import { DEFAULT_TABLES } from '../../../sql-access/table-names.js';
 import { EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';

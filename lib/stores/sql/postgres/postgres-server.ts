@@ -1,9 +1,9 @@
 import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
-import { READ_ONLY, UNICODE_ENCODINGS } from '../../../sql/postgres-fragments.js';
-import { readBoolean, readNumber, readText } from '../../../sql/results.js';
-import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql/table-names.js';
-import { postgresDdl } from '../../../sql/tables/postgres-ddl.js';
-import type { TableUser } from '../../../sql/tables/table-errors.js';
+import { READ_ONLY, UNICODE_ENCODINGS } from '../../../sql-access/postgres-fragments.js';
+import { readBoolean, readNumber, readText } from '../../../sql-access/results.js';
+import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql-access/table-names.js';
+import { postgresDdl } from '../../../sql-access/tables/postgres-ddl.js';
+import type { TableUser } from '../../../sql-access/tables/table-errors.js';
 import { section } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import type { LossySetting } from '../../common/data-loss.js';

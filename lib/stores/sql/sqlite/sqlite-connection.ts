@@ -1,8 +1,8 @@
 import { realpathSync, statSync } from 'node:fs';
 import { detailOf, isLockError, LockErrorCode, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
-import type { LockTables } from '../../../sql/table-names.js';
-import { sqliteDdl, sqliteFault } from '../../../sql/tables/sqlite-ddl.js';
-import { tableError } from '../../../sql/tables/table-errors.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
+import { sqliteDdl, sqliteFault } from '../../../sql-access/tables/sqlite-ddl.js';
+import { tableError } from '../../../sql-access/tables/table-errors.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { sleep, systemClock } from '../../../utils/clock.js';
 import { Lifecycle } from '../../common/lifecycle.js';

@@ -8,9 +8,9 @@ import {
   type RulesFor,
   type Values,
 } from '../../../core/options/index.js';
-import { poolSource, type PoolOwner, type PoolSource } from '../../../sql/executor.js';
-import { isSqliteDatabase } from '../../../sql/libraries/sqlite.js';
-import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql/table-names.js';
+import { poolSource, type PoolOwner, type PoolSource } from '../../../sql-access/executor.js';
+import { isSqliteDatabase } from '../../../sql-access/libraries/sqlite.js';
+import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql-access/table-names.js';
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';

@@ -1,5 +1,5 @@
 import { duplicable, type RecordState, type RecordStore } from '../../../core/contract/index.js';
-import { DEFAULT_TABLES, type LockTables } from '../../../sql/table-names.js';
+import { DEFAULT_TABLES, type LockTables } from '../../../sql-access/table-names.js';
 import {
   acquired,
   EXPIRED_LEASE_RETENTION_MS,

@@ -1,5 +1,5 @@
 import type { ListedKey, ListRequest, StoreInspection } from '../../../core/contract/index.js';
-import type { LockTables } from '../../../sql/table-names.js';
+import type { LockTables } from '../../../sql-access/table-names.js';
 import { holdersIn } from '../../common/holder-limit.js';
 import type { LeaseRequest } from '../../common/lease-hold.js';
 import {

@@ -1,6 +1,6 @@
 // Reads what a URL asks of TLS, in the spellings of libpq, the MySQL clients, JDBC, Prisma and Go.
 import { readFileSync } from 'node:fs';
-import { copyOf } from '../../../sql/libraries/common/settings.js';
+import { copyOf } from '../../../sql-access/libraries/common/settings.js';
 import { plainWord, type Refuse, type UrlParameter } from '../../common/url-parameters.js';
 
 /** A later mode overrides an earlier one. `on` leaves the checks to the defaults, and `require` to the driver. */
