@@ -4,10 +4,10 @@ import { canonicalKey, checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
 import { saysTransactionEnded } from '../sql-access/library-errors.js';
-import { mysqlDialect } from './mysql-dialect.js';
-import { postgresDialect } from './postgres-dialect.js';
+import { mysqlTransactionLock } from './mysql-transaction-lock.js';
+import { postgresTransactionLock } from './postgres-transaction-lock.js';
 import { ended, explainFullLockTable, explainTableError, interrupted, unavailable } from './transaction-errors.js';
-import { TransactionLock, type LockingDialect } from './transaction-lock.js';
+import { TransactionLock, type TransactionLockDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
@@ -120,9 +120,9 @@ export function identifyTransaction(
 }
 
 /** Runs the statements of a call after the earlier calls on its connection, and explains their errors. */
-function runQueued<T>(lock: TransactionLock, work: (dialect: LockingDialect) => Promise<T>): Promise<T> {
+function runQueued<T>(lock: TransactionLock, work: (dialect: TransactionLockDialect) => Promise<T>): Promise<T> {
   const { session, key, settings } = lock;
-  const dialect = session.dialect === 'postgres' ? postgresDialect : mysqlDialect;
+  const dialect = session.dialect === 'postgres' ? postgresTransactionLock : mysqlTransactionLock;
   return lock.afterOthers(async () => {
     try {
       return await work(dialect);
@@ -145,7 +145,7 @@ function runQueued<T>(lock: TransactionLock, work: (dialect: LockingDialect) => 
  */
 const running = new Set<number>();
 
-async function acquire(lock: TransactionLock, dialect: LockingDialect): Promise<bigint | undefined> {
+async function acquire(lock: TransactionLock, dialect: TransactionLockDialect): Promise<bigint | undefined> {
   let number = 0;
   while (running.has(number)) number += 1;
   running.add(number);

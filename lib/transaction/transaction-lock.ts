@@ -12,7 +12,7 @@ import type { TransactionLockSettings } from './transaction-options.js';
  * may have sent statements of its own in between. Where the server allows it, no statement starts the transaction's
  * snapshot before the lock is granted, and with `ignoreSnapshot`, none at all: the application may take another lock.
  */
-export interface LockingDialect {
+export interface TransactionLockDialect {
   /** The error codes for which a retry cannot help. */
   readonly permanent: readonly unknown[];
   /**

@@ -1,6 +1,6 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
-import { MysqlDialect } from './mysql-dialect.js';
+import { MysqlLocks } from './mysql-locks.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlServer } from './mysql-server.js';
 
@@ -18,7 +18,7 @@ export function mysqlStore(options: MysqlStoreOptions): LockStore {
 function createStore(settings: MysqlSettings): LockStore {
   const server = mysqlServer(settings);
   return serverStore(server, {
-    dialectOf: (names) => new MysqlDialect(names, server.pool.prepared),
+    dialectOf: (names) => new MysqlLocks(names, server.pool.prepared),
     wakeUp: 'poll',
     pollInterval: settings.pollInterval,
     fastPollInterval: settings.pollInterval,

@@ -1,6 +1,6 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
-import { PostgresDialect } from './postgres-dialect.js';
+import { PostgresLocks } from './postgres-locks.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
 import { postgresServer } from './postgres-server.js';
 
@@ -24,7 +24,7 @@ export function postgresStore(options: PostgresStoreOptions): LockStore {
 
 function createStore(settings: PostgresSettings): LockStore {
   return serverStore(postgresServer(settings), {
-    dialectOf: (names) => new PostgresDialect(names, settings.channel),
+    dialectOf: (names) => new PostgresLocks(names, settings.channel),
     wakeUp: 'push',
     pollInterval: settings.pollInterval,
     fastPollInterval: 20,

@@ -15,7 +15,7 @@ import {
   SHORTEN_WAIT,
   type TransactionState,
 } from './transaction-errors.js';
-import type { LockingDialect, TransactionLock } from './transaction-lock.js';
+import type { TransactionLockDialect, TransactionLock } from './transaction-lock.js';
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
 // https://mariadb.com/kb/en/mariadb-error-codes/
@@ -47,7 +47,7 @@ const MAX_WAIT_SECONDS = 100_000_000;
  * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So all
  * savepoints are set together at the start, and one is released directly before each statement that locks the row.
  */
-export const mysqlDialect: LockingDialect = {
+export const mysqlTransactionLock: TransactionLockDialect = {
   // A read-only server, a read-only transaction.
   permanent: [1290, 1792],
 

@@ -9,7 +9,7 @@ import { findObject } from '../sql-access/tables/ensure-tables.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
 import { deadlock, LockTransactionError, notInTransaction, repeatableRead } from './transaction-errors.js';
-import type { LockingDialect, TransactionLock } from './transaction-lock.js';
+import type { TransactionLockDialect, TransactionLock } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
@@ -33,7 +33,7 @@ const LANGUAGE_FIXES: Partial<Record<string, string>> = {
  * to a savepoint would also undo what the application has sent in the meantime. The block's `EXCEPTION` clause undoes
  * only the block.
  */
-export const postgresDialect: LockingDialect = {
+export const postgresTransactionLock: TransactionLockDialect = {
   // A read-only transaction.
   permanent: ['25006'],
 

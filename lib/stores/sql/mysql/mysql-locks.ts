@@ -31,7 +31,7 @@ interface Batch {
 }
 
 /** The lock table on MySQL and MariaDB. */
-export class MysqlDialect implements LockDialect {
+export class MysqlLocks implements LockDialect {
   readonly statements: LockStatements;
   readonly batches: MysqlBatches;
   readonly holders: MysqlHolders;

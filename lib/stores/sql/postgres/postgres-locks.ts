@@ -49,7 +49,7 @@ interface PostgresStatements extends LockStatements {
 }
 
 /** The lock table on PostgreSQL. */
-export class PostgresDialect implements LockDialect {
+export class PostgresLocks implements LockDialect {
   readonly batches: LockBatches = {
     acquire: async (run, acquisitions) => {
       const columns = columnsOf(acquisitions, ['id', 'key', 'owner', 'label', 'ttl']);
