@@ -7,7 +7,7 @@ import { Lifecycle } from '../common/lifecycle.js';
 import { acquired, recordState, type LiveRecord } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
 import { SqlRunner } from './sql-runner.js';
-import type { SqlListener, SqlServer } from './sql-server.js';
+import type { SqlListener, SqlDatabase } from './sql-database.js';
 import { parameters, type SqlResult, type Statement } from './statement.js';
 import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 
@@ -60,17 +60,17 @@ export class SqlRecords implements RecordStore {
 
   /** @param statementsOf takes the quoted, qualified name of the table */
   constructor(
-    private readonly server: SqlServer,
+    private readonly database: SqlDatabase,
     private readonly statementsOf: (table: string) => RecordStatements,
   ) {
-    const { name, listener } = server;
+    const { name, listener } = database;
     this.name = name;
     this.#lifecycle = new Lifecycle({
       name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
       dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(server, 'records', this.#lifecycle.signal, this.#warn);
+    this.#runner = new SqlRunner(database, 'records', this.#lifecycle.signal, this.#warn);
     if (listener) {
       listener.onWarning = this.#warn;
       listener.onNotification = (id) => this.#watchers.notify(id);
@@ -116,7 +116,7 @@ export class SqlRecords implements RecordStore {
 
   async release(key: string, owner: string): Promise<boolean> {
     // An acquisition that has timed out could otherwise write the lease after it has been removed.
-    await this.server.pool.terminated().catch(() => undefined);
+    await this.database.pool.terminated().catch(() => undefined);
     return this.#change('release', key, { owner });
   }
 

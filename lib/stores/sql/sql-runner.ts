@@ -5,7 +5,7 @@ import type { TableUser } from '../../sql-access/tables/table-errors.js';
 import { checkRisks, crashRisk } from '../common/data-loss.js';
 import { checkRecreation } from './dropped-tables.js';
 import { droppedError, type Turn } from './pool/connection-slots.js';
-import type { SqlServer } from './sql-server.js';
+import type { SqlDatabase } from './sql-database.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
 import { VERBATIM, type TextCodec } from './text-codec.js';
 
@@ -29,7 +29,7 @@ export class SqlRunner {
 
   /** @param closed aborts when the store is closed */
   constructor(
-    private readonly server: SqlServer,
+    private readonly database: SqlDatabase,
     private readonly feature: 'locks' | 'records',
     private readonly closed: AbortSignal,
     private readonly warn: (warning: string) => void,
@@ -37,7 +37,7 @@ export class SqlRunner {
 
   /** The server, and the table once {@link setUp} has found its schema. */
   get description(): string {
-    const { ddl, pool } = this.server;
+    const { ddl, pool } = this.database;
     const set = this.#verified?.set;
     return set ? `${pool.address}, table ${ddl.quote(set, set.tables.lock)}` : pool.address;
   }
@@ -49,23 +49,23 @@ export class SqlRunner {
    * @throws LockOptionsError when the server is unsuitable, or an object or a privilege is missing
    */
   async setUp(): Promise<LockTables> {
-    const { server } = this;
+    const { database } = this;
     const user = await this.#locate().catch((error: unknown) => {
-      throw server.toLockError(error, server.pool.address);
+      throw database.toLockError(error, database.pool.address);
     });
     await this.#ensureTables(user);
     this.#verified = user;
     const quoted = Object.entries(user.set.tables).map(([key, name]) => [
       key,
-      server.ddl.quote(user.set, name as string),
+      database.ddl.quote(user.set, name as string),
     ]);
     return Object.fromEntries(quoted) as LockTables;
   }
 
   /** Closes the connections to the server. */
   async close(): Promise<void> {
-    this.server.listener?.close();
-    await this.server.pool.close();
+    this.database.listener?.close();
+    await this.database.pool.close();
   }
 
   run(turn: Turn, statement: Statement, values: Readonly<Record<string, unknown>>): Promise<SqlResult> {
@@ -83,7 +83,7 @@ export class SqlRunner {
     work: (run: RunSql) => Promise<T>,
     again: (error: unknown) => boolean | Promise<boolean> = (error) => this.#mayRepeat(error),
   ): Promise<T> {
-    const { pool, settings } = this.server;
+    const { pool, settings } = this.database;
     const { connectTimeout, commandTimeout } = settings;
     for (let attempts = 1; ; attempts += 1) {
       try {
@@ -97,27 +97,29 @@ export class SqlRunner {
         }
       } catch (error) {
         const repeats = pool.isReadOnly(error) ? attempts <= READ_ONLY_RETRIES : await again(error);
-        if (!repeats || attempts === MAX_ATTEMPTS) throw this.server.toLockError(error, pool.address);
+        if (!repeats || attempts === MAX_ATTEMPTS) throw this.database.toLockError(error, pool.address);
       }
     }
   }
 
   #mayRepeat(error: unknown): boolean | Promise<boolean> {
-    return this.server.isConflict(error) || this.#repair(error);
+    return this.database.isConflict(error) || this.#repair(error);
   }
 
   async #locate(): Promise<TableUser> {
-    const { server, feature } = this;
-    const { connectTimeout, commandTimeout, tables } = server.settings;
-    const callSite = `${server.name}${feature === 'locks' ? 'Store' : 'Records'}`;
-    const set = { dialect: server.name, feature, tables };
-    const connection = await server.pool.connect(connectTimeout);
+    const { database, feature } = this;
+    const { connectTimeout, commandTimeout, tables } = database.settings;
+    const callSite = `${database.name}${feature === 'locks' ? 'Store' : 'Records'}`;
+    const set = { dialect: database.name, feature, tables };
+    const connection = await database.pool.connect(connectTimeout);
     try {
       const run: RunSql = (text, params) => connection.query(text, params, commandTimeout);
-      const { schema, role, lossySettings, codec = VERBATIM } = await server.locate(run, { callSite, set });
+      const { schema, role, lossySettings, codec = VERBATIM } = await database.locate(run, { callSite, set });
       this.codec = codec;
-      const risks = lossySettings.map((lossy) => crashRisk(`${server.name} at ${server.pool.address}`, feature, lossy));
-      this.warnings = checkRisks(risks, server.settings, callSite);
+      const risks = lossySettings.map((lossy) =>
+        crashRisk(`${database.name} at ${database.pool.address}`, feature, lossy),
+      );
+      this.warnings = checkRisks(risks, database.settings, callSite);
       return { callSite, set: { ...set, schema }, role };
     } catch (error) {
       // The next attempt needs a new connection, because the address may lead to another server by then.
@@ -129,18 +131,18 @@ export class SqlRunner {
   }
 
   #ensureTables(user: TableUser): Promise<void> {
-    const { server } = this;
+    const { database } = this;
     const beforeCreate =
       this.#verified &&
       ((names: readonly string[], description: string) => {
-        const warning = checkRecreation(user, { names, description }, server.settings);
+        const warning = checkRecreation(user, { names, description }, database.settings);
         return () => this.warn(warning);
       });
     return this.use(
       { priority: 'release' },
       (run) =>
-        ensureTables(server.ddl, async (text) => (await run(text, [])).rows, user, server.settings, beforeCreate),
-      (error) => server.isConflict(error),
+        ensureTables(database.ddl, async (text) => (await run(text, [])).rows, user, database.settings, beforeCreate),
+      (error) => database.isConflict(error),
     );
   }
 
@@ -151,14 +153,14 @@ export class SqlRunner {
    * @throws LockStoreError that names the object and the fix
    */
   async #repair(error: unknown): Promise<boolean> {
-    const fault = faultOf(this.server.ddl, error);
+    const fault = faultOf(this.database.ddl, error);
     if (fault === undefined || this.#verified === undefined) return false;
     try {
       await (this.#repairing ??= this.#ensureTables(this.#verified).finally(() => (this.#repairing = undefined)));
     } catch (problem) {
       if (!isLockError(problem, LockErrorCode.Options)) throw problem;
       // For a running application, this is an outage.
-      const { message, cause } = this.server.toLockError(error, this.server.pool.address);
+      const { message, cause } = this.database.toLockError(error, this.database.pool.address);
       throw new LockStoreError(`${message}. ${problem.message}`, { cause, retryable: false });
     }
     return fault === 'missing';

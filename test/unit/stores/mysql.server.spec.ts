@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { findDatabase, requireSupportedVersion } from '../../../lib/stores/sql/mysql/mysql-server.js';
+import { findDatabase, requireSupportedVersion } from '../../../lib/stores/sql/mysql/mysql-database.js';
 
 const server = (selected: string | null) => () => Promise.resolve({ rows: [{ selected }], changes: 0 });
 

@@ -21,7 +21,7 @@ import type { Subscriptions } from '../client/redis-subscriptions.js';
 import { PROBE_TTL_MS } from '../client/server-checks.js';
 import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './redis-options.js';
 import type { Write } from './redis-replicas.js';
-import { defaultTtlOf, RedisServer } from './redis-server.js';
+import { defaultTtlOf, StoreConnections } from './store-connections.js';
 
 /**
  * The limit on the requests of one lane that are in flight to a node. They can carry large records, and a renewal that
@@ -174,7 +174,7 @@ class RedisRecords implements RecordStore {
   readonly #channel: string;
   /** By lane and node, so that a silent node of a cluster does not hold up the others. */
   readonly #throttles = new Map<string, Throttle>();
-  readonly #lifecycle: Lifecycle<{ readonly server: RedisServer; readonly recordEvents: RedisRecordEvents }>;
+  readonly #lifecycle: Lifecycle<{ readonly connections: StoreConnections; readonly recordEvents: RedisRecordEvents }>;
 
   constructor(private readonly settings: RedisSettings) {
     this.#channel = `${settings.prefix}:record`;
@@ -188,26 +188,26 @@ class RedisRecords implements RecordStore {
     this.#lifecycle = new Lifecycle({
       name: this.name,
       open: (opening) =>
-        RedisServer.open(settings, profile, opening, async (server) => {
-          await server.detectHashSlots();
-          await this.#probe(server);
-          for (const warning of await server.check()) profile.warn(warning);
-          return { server, recordEvents: new RedisRecordEvents(server.subscriptions, this.#channel) };
+        StoreConnections.open(settings, profile, opening, async (connections) => {
+          await connections.detectHashSlots();
+          await this.#probe(connections);
+          for (const warning of await connections.check()) profile.warn(warning);
+          return { connections, recordEvents: new RedisRecordEvents(connections.subscriptions, this.#channel) };
         }),
-      close: ({ server }) => server.close(),
+      close: ({ connections }) => connections.close(),
     });
   }
 
   get description(): string | undefined {
-    return this.#lifecycle.current?.server.description;
+    return this.#lifecycle.current?.connections.description;
   }
 
   get defaultTtl(): number | undefined {
-    return defaultTtlOf(this.settings, this.#lifecycle.current?.server);
+    return defaultTtlOf(this.settings, this.#lifecycle.current?.connections);
   }
 
   get replyDelay(): number | undefined {
-    return this.#lifecycle.current?.server.replicas.replyDelay;
+    return this.#lifecycle.current?.connections.replicas.replyDelay;
   }
 
   open(onRetry?: RetryListener): Promise<void> {
@@ -229,12 +229,12 @@ class RedisRecords implements RecordStore {
       this.#write(write, { signal, onSend }).catch((error: unknown) => {
         // A caller that times out early would otherwise hide the cause of an outage.
         const isDropped = signal?.aborted && error === signal.reason;
-        const outage = this.#lifecycle.current?.server.connection.readiness.unavailability;
+        const outage = this.#lifecycle.current?.connections.connection.readiness.unavailability;
         throw isDropped ? (outage ?? new LockStoreError('the request had not been sent yet')) : error;
       }),
     );
     // The caller may now wait for a notification.
-    if (found.state === 'in-flight') this.#lifecycle.current?.server.subscriptions.verify();
+    if (found.state === 'in-flight') this.#lifecycle.current?.connections.subscriptions.verify();
     return found;
   }
 
@@ -283,25 +283,31 @@ class RedisRecords implements RecordStore {
   }
 
   #announcement(key: string): string[] {
-    return [this.#channel, key, clusteredArgument(this.#lifecycle.get().server.driver)];
+    return [this.#channel, key, clusteredArgument(this.#lifecycle.get().connections.driver)];
   }
 
   /** Releases a record and completes another, so that a replica or a missing permission is found at start-up. */
-  async #probe(server: RedisServer): Promise<void> {
+  async #probe(connections: StoreConnections): Promise<void> {
     const owner = randomBytes(16).toString('hex');
     const name = `${this.#channel}:probe:${owner}`;
     const args = [owner, '', wholeMs(PROBE_TTL_MS)];
-    await server.replicas.run({ script: acquireScript, keys: [name], args, ttl: PROBE_TTL_MS, hasWritten: isAcquired });
-    await server.requireSameDatabase(name);
-    await server.connection.run(releaseScript, [name], [owner]);
-    await server.connection.run(acquireScript, [name], args);
+    await connections.replicas.run({
+      script: acquireScript,
+      keys: [name],
+      args,
+      ttl: PROBE_TTL_MS,
+      hasWritten: isAcquired,
+    });
+    await connections.requireSameDatabase(name);
+    await connections.connection.run(releaseScript, [name], [owner]);
+    await connections.connection.run(acquireScript, [name], args);
     // An expiry of 0 deletes the record.
-    await server.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
+    await connections.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
   }
 
   #turnsOf(lane: Lane, key: string, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
     return (request) => {
-      const id = lane + (this.#lifecycle.get().server.driver.nodeAddress?.(`${this.#channel}:${key}`) ?? '');
+      const id = lane + (this.#lifecycle.get().connections.driver.nodeAddress?.(`${this.#channel}:${key}`) ?? '');
       // The order of the grants is that in which the calls run, or queue for a lock.
       const throttle = this.#throttles.get(id) ?? new Throttle(MAX_IN_FLIGHT, { isOrdered: lane !== 'completions' });
       this.#throttles.set(id, throttle);
@@ -310,12 +316,12 @@ class RedisRecords implements RecordStore {
   }
 
   async #write<T>(write: Write<T>, options?: CallOptions): Promise<T> {
-    const { replicas } = this.#lifecycle.get().server;
+    const { replicas } = this.#lifecycle.get().connections;
     return (await replicas.run(write, options)).reply;
   }
 
   async #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
-    const { connection } = this.#lifecycle.get().server;
+    const { connection } = this.#lifecycle.get().connections;
     return (await connection.run(what, this.#keysOf(key), args)).reply;
   }
 }

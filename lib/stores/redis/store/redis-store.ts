@@ -26,7 +26,7 @@ import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
 import { isGranted, lockBatch } from './redis-scripts.js';
-import { defaultTtlOf, isClustered, RedisServer } from './redis-server.js';
+import { defaultTtlOf, isClustered, StoreConnections } from './store-connections.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
 import { NO_CHANNEL, queueArgument } from './script-includes.js';
 
@@ -61,15 +61,15 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 
   get guarantees(): StoreGuarantees {
-    return isClustered(this.settings, this.lifecycle.current?.server) ? CLUSTER_GUARANTEES : GUARANTEES;
+    return isClustered(this.settings, this.lifecycle.current?.connections) ? CLUSTER_GUARANTEES : GUARANTEES;
   }
 
   get defaultTtl(): number | undefined {
-    return defaultTtlOf(this.settings, this.lifecycle.current?.server);
+    return defaultTtlOf(this.settings, this.lifecycle.current?.connections);
   }
 
   get replyDelay(): number | undefined {
-    return this.lifecycle.current?.server.replicas.replyDelay;
+    return this.lifecycle.current?.connections.replicas.replyDelay;
   }
 
   /** It does not use `waitLoop()` and `trackingUnsent()`, whose promises every free key would pay for. */
@@ -145,7 +145,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 }
 
-/** The server and subscriptions of an open store. */
+/** The connections and subscriptions of an open store. */
 class RedisResources implements ClientResources {
   readonly locks: RedisLocks;
   readonly wakeUps: RedisWakeUps;
@@ -155,11 +155,11 @@ class RedisResources implements ClientResources {
   readonly #notified: string;
 
   private constructor(
-    readonly server: RedisServer,
+    readonly connections: StoreConnections,
     settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
-    const { connection, driver, subscriptions, replicas } = server;
+    const { connection, driver, subscriptions, replicas } = connections;
     this.subscriptions = subscriptions;
     const decline = (lock: string, owner: string): void => {
       const key = keys.keyOf(lock);
@@ -175,7 +175,7 @@ class RedisResources implements ClientResources {
   }
 
   get description(): string {
-    return this.server.description;
+    return this.connections.description;
   }
 
   /** Connects, probes the server and subscribes. Closes the connections if that fails. */
@@ -188,9 +188,9 @@ class RedisResources implements ClientResources {
       nameOf: (key: string) => names.lock(key),
       warn,
     } as const;
-    return RedisServer.open(settings, profile, opening, async (server) => {
-      await server.detectHashSlots();
-      const resources = new RedisResources(server, settings, new RedisKeys(settings.prefix, server.driver));
+    return StoreConnections.open(settings, profile, opening, async (connections) => {
+      await connections.detectHashSlots();
+      const resources = new RedisResources(connections, settings, new RedisKeys(settings.prefix, connections.driver));
       await resources.#probe();
       await resources.wakeUps.subscribe(resources.keys.wake);
       resources.subscriptions.subscribe(resources.keys.evictions, { onMessage: onEviction });
@@ -199,10 +199,10 @@ class RedisResources implements ClientResources {
   }
 
   async #probe(): Promise<void> {
-    const { keys, server } = this;
-    const notifiedLocks = new RedisLocks(server.connection, keys, () => this.#notified);
-    await probe(this.locks, notifiedLocks, (key) => server.requireSameDatabase(keys.lock(key)));
-    this.warnings = await server.check();
+    const { keys, connections } = this;
+    const notifiedLocks = new RedisLocks(connections.connection, keys, () => this.#notified);
+    await probe(this.locks, notifiedLocks, (key) => connections.requireSameDatabase(keys.lock(key)));
+    this.warnings = await connections.check();
   }
 
   announceEviction(key: string): Promise<void> {
@@ -211,7 +211,7 @@ class RedisResources implements ClientResources {
 
   async close(reason: unknown): Promise<void> {
     this.wakeUps.close(reason);
-    await this.server.close();
+    await this.connections.close();
   }
 }
 

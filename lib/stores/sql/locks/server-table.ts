@@ -10,7 +10,7 @@ import { Lifecycle } from '../../common/lifecycle.js';
 import { trackingUnsent } from '../../common/store-errors.js';
 import { droppedError, type Priority, type Turn } from '../pool/connection-slots.js';
 import { SqlRunner } from '../sql-runner.js';
-import type { SqlServer } from '../sql-server.js';
+import type { SqlDatabase } from '../sql-database.js';
 import { parameters, type RunSql, type Statement } from '../statement.js';
 import { hasLockBacklog, SWEEP_LIMIT } from '../sweeper.js';
 import type { TextCodec } from '../text-codec.js';
@@ -76,10 +76,10 @@ export class ServerTable implements LockTable {
   #sweptUpTo = BEFORE_FIRST_ID;
 
   constructor(
-    private readonly server: SqlServer,
+    private readonly database: SqlDatabase,
     private readonly options: ServerTableOptions,
   ) {
-    this.name = server.name;
+    this.name = database.name;
     this.guarantees = {
       ownership: true,
       fencing: 'global',
@@ -91,11 +91,11 @@ export class ServerTable implements LockTable {
       wakeUp: options.wakeUp,
     };
     this.#lifecycle = new Lifecycle({
-      name: server.name,
+      name: database.name,
       open: ({ signal }) => unlessAborted(this.#open(), signal),
       dispose: () => this.#runner.close(),
     });
-    this.#runner = new SqlRunner(server, 'locks', this.#lifecycle.signal, (warning) => this.onWarning?.(warning));
+    this.#runner = new SqlRunner(database, 'locks', this.#lifecycle.signal, (warning) => this.onWarning?.(warning));
   }
 
   get description(): string {
@@ -230,7 +230,7 @@ export class ServerTable implements LockTable {
 
   async abandon(key: string, owner: string): Promise<void> {
     // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
-    await this.server.pool.terminated();
+    await this.database.pool.terminated();
     await this.#runner.use(this.#turnFor(key, 'cleanup'), (run) =>
       this.#dialect.abandon(run, hashedOwner({ key, owner })),
     );

@@ -2,7 +2,7 @@ import type { AcquireRequest } from '../../../core/contract/index.js';
 import { jitter } from '../../../utils/backoff.js';
 import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Waiters } from '../../common/wait-loop.js';
-import type { SqlListener } from '../sql-server.js';
+import type { SqlListener } from '../sql-database.js';
 import type { LockTable, Refused } from './lock-table.js';
 
 // Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.

@@ -5,7 +5,7 @@ import { acquired, EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../c
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement, type SqlResult } from '../statement.js';
 import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
-import { mysqlServer } from './mysql-server.js';
+import { mysqlDatabase } from './mysql-database.js';
 
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Omit<MysqlStoreOptions, 'pollInterval'>;
@@ -28,7 +28,7 @@ export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
 
 function createRecords(options: MysqlRecordsOptions): RecordStore {
   const settings = readRecordOptions(readMysqlOptions, options, 'mysqlRecords', { table: DEFAULT_TABLES.records });
-  return new SqlRecords(mysqlServer(settings), recordStatements);
+  return new SqlRecords(mysqlDatabase(settings), recordStatements);
 }
 
 function recordStatements(table: string): RecordStatements {

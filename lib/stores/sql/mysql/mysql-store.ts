@@ -2,7 +2,7 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { MysqlLocks } from './mysql-locks.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
-import { mysqlServer } from './mysql-server.js';
+import { mysqlDatabase } from './mysql-database.js';
 
 /**
  * Creates a lock store for MySQL 8.0 or later, or MariaDB 10.6 or later. A lock is a lease in a table, which expires by
@@ -16,9 +16,9 @@ export function mysqlStore(options: MysqlStoreOptions): LockStore {
 }
 
 function createStore(settings: MysqlSettings): LockStore {
-  const server = mysqlServer(settings);
-  return serverStore(server, {
-    dialectOf: (names) => new MysqlLocks(names, server.pool.prepared),
+  const database = mysqlDatabase(settings);
+  return serverStore(database, {
+    dialectOf: (names) => new MysqlLocks(names, database.pool.prepared),
     wakeUp: 'poll',
     pollInterval: settings.pollInterval,
     fastPollInterval: settings.pollInterval,

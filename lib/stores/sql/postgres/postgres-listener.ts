@@ -3,7 +3,7 @@ import { systemClock, type Timer } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
 import { readNumber } from '../../../sql-access/results.js';
 import { backoff } from '../../../utils/backoff.js';
-import type { SqlListener } from '../sql-server.js';
+import type { SqlListener } from '../sql-database.js';
 import type { PostgresConnection } from './postgres-connection.js';
 import { toLockError } from './postgres-errors.js';
 import type { PostgresSettings } from './postgres-options.js';

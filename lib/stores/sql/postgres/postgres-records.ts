@@ -5,7 +5,7 @@ import { EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/reco
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
 import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
-import { postgresServer } from './postgres-server.js';
+import { postgresDatabase } from './postgres-database.js';
 
 /** The options of {@link postgresRecords}. */
 export type PostgresRecordsOptions = Omit<PostgresStoreOptions, 'pollInterval' | 'keepAlive'>;
@@ -29,7 +29,7 @@ function createRecords(options: PostgresRecordsOptions): RecordStore {
   const settings = readRecordOptions(readPostgresOptions, options, 'postgresRecords', {
     table: DEFAULT_TABLES.records,
   });
-  return new SqlRecords(postgresServer(settings), (table) => recordStatements(table, settings.channel));
+  return new SqlRecords(postgresDatabase(settings), (table) => recordStatements(table, settings.channel));
 }
 
 function recordStatements(table: string, channel: string): RecordStatements {

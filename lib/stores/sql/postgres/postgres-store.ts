@@ -2,7 +2,7 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { PostgresLocks } from './postgres-locks.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
-import { postgresServer } from './postgres-server.js';
+import { postgresDatabase } from './postgres-database.js';
 
 /**
  * Creates a lock store for PostgreSQL 12 or later. A lock is a lease in a table, which expires by the server's clock
@@ -23,7 +23,7 @@ export function postgresStore(options: PostgresStoreOptions): LockStore {
 }
 
 function createStore(settings: PostgresSettings): LockStore {
-  return serverStore(postgresServer(settings), {
+  return serverStore(postgresDatabase(settings), {
     dialectOf: (names) => new PostgresLocks(names, settings.channel),
     wakeUp: 'push',
     pollInterval: settings.pollInterval,

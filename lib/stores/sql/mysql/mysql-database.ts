@@ -2,7 +2,7 @@ import { LockOptionsError } from '../../../core/errors/index.js';
 import { readText, unlessNull } from '../../../sql-access/results.js';
 import { mysqlDdl } from '../../../sql-access/tables/mysql-ddl.js';
 import type { RunSql } from '../statement.js';
-import type { SqlServer } from '../sql-server.js';
+import type { SqlDatabase } from '../sql-database.js';
 import { isConflict, setOnOwnPool, toLockError } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
 import { MysqlClientPool } from './mysql-pool.js';
@@ -15,8 +15,8 @@ const DELAYED_LOG_FLUSH = {
   fix: 'Set it to 1, which slows every commit of the server, because each then waits for the disk',
 };
 
-/** Describes the server of a lock store or a record store. Its pool connects on first use. */
-export function mysqlServer(settings: MysqlSettings): SqlServer & { readonly pool: MysqlClientPool } {
+/** Describes the database of a lock store or a record store. Its pool connects on first use. */
+export function mysqlDatabase(settings: MysqlSettings): SqlDatabase & { readonly pool: MysqlClientPool } {
   const pool = new MysqlClientPool(settings);
   return {
     name: 'mysql',

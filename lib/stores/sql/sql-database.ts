@@ -7,8 +7,8 @@ import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
 import type { TextCodec } from './text-codec.js';
 
-/** A PostgreSQL or MySQL server, as one lock store or one record store uses it. */
-export interface SqlServer {
+/** A PostgreSQL or MySQL database, as one lock store or one record store uses it. */
+export interface SqlDatabase {
   readonly name: 'postgres' | 'mysql';
   readonly settings: PoolSettings & DataLossOptions & { readonly tables: LockTables; readonly createTable: boolean };
   readonly pool: ClientPool;

@@ -8,7 +8,7 @@ import { section } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import type { LossySetting } from '../../common/data-loss.js';
 import type { RunSql } from '../statement.js';
-import type { Location, SqlServer } from '../sql-server.js';
+import type { Location, SqlDatabase } from '../sql-database.js';
 import { escaping, type TextCodec } from '../text-codec.js';
 import { hasConnectHook } from './postgres-driver.js';
 import { isConflict, toLockError } from './postgres-errors.js';
@@ -18,8 +18,8 @@ import { PostgresClientPool } from './postgres-pool.js';
 
 const MIN_MAJOR_VERSION = 12;
 
-/** Describes the server of a lock store or a record store. Its pool connects on first use. */
-export function postgresServer(settings: PostgresSettings): SqlServer {
+/** Describes the database of a lock store or a record store. Its pool connects on first use. */
+export function postgresDatabase(settings: PostgresSettings): SqlDatabase {
   const pool = new PostgresClientPool(settings);
   return {
     name: 'postgres',

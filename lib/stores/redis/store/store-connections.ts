@@ -50,8 +50,8 @@ interface StoreProfile {
   readonly warn: (warning: string) => void;
 }
 
-/** The server of an open store, or its cluster: a connection for requests, one for pub/sub, and the start-up checks. */
-export class RedisServer {
+/** The connections of an open store, one for requests and one for pub/sub, and the start-up checks that use them. */
+export class StoreConnections {
   /** The pub/sub connection. It connects at the first subscription. */
   readonly subscriptions: Subscriptions;
   readonly replicas: Replicas;
@@ -77,7 +77,7 @@ export class RedisServer {
     settings: RedisSettings,
     profile: StoreProfile,
     { signal, onRetry }: Opening,
-    setUp: (server: RedisServer) => Promise<T>,
+    setUp: (connections: StoreConnections) => Promise<T>,
   ): Promise<T> {
     const { source, connectTimeout } = settings;
     const driver = await driverFor(source, settings);
@@ -85,15 +85,15 @@ export class RedisServer {
     // Only records are large enough to fill a link.
     const awaitsBacklog = profile.keeps === 'records';
     const connection = new RedisConnection(driver, settings.commandTimeout, profile.batch, keyPattern, awaitsBacklog);
-    let server: RedisServer | undefined;
+    let connections: StoreConnections | undefined;
     try {
       const opened = connection.readiness.wait({ timeout: connectTimeout, onRetry }).then(() => {
-        server = new RedisServer(driver, connection, settings, profile);
-        return setUp(server);
+        connections = new StoreConnections(driver, connection, settings, profile);
+        return setUp(connections);
       });
       return await unlessAborted(opened, signal);
     } catch (error) {
-      server?.subscriptions.destroy();
+      connections?.subscriptions.destroy();
       connection.close(closedError('redis'));
       driver.destroy();
       throw error;
@@ -172,17 +172,17 @@ export class RedisServer {
 
 /**
  * With a plain client, a cluster is detected only when the store opens.
- * @param server `undefined` until then
+ * @param connections `undefined` until then
  */
-export function isClustered({ source }: RedisSettings, server: RedisServer | undefined): boolean {
-  if (server) return server.driver.clustered;
+export function isClustered({ source }: RedisSettings, connections: StoreConnections | undefined): boolean {
+  if (connections) return connections.driver.clustered;
   return 'client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client));
 }
 
 /** Returns the lease that outlasts a failover, if the store knows how its server fails over. */
-export function defaultTtlOf(settings: RedisSettings, server: RedisServer | undefined): number | undefined {
+export function defaultTtlOf(settings: RedisSettings, connections: StoreConnections | undefined): number | undefined {
   const { source } = settings;
-  const failsOver = isClustered(settings, server) || ('client' in source && isSentinelClient(source.client));
+  const failsOver = isClustered(settings, connections) || ('client' in source && isSentinelClient(source.client));
   return failsOver ? FAILOVER_TTL_MS : undefined;
 }
 
