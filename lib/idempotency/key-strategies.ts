@@ -1,11 +1,12 @@
 // Derives the identity of a decorated method's call, from its arguments or from a header.
 import { UnsupportedMediaTypeException, type ExecutionContext, type HttpException } from '@nestjs/common';
 import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
+import { fingerprintOf } from '../core/fingerprint.js';
 import { keyResolver, type MethodInfo } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { currentRequestObject } from '../nest/interceptors/current-request.js';
-import { badRequestFor, logRefusal } from '../nest/interceptors/handler-errors.js';
-import { fingerprintOf } from '../core/fingerprint.js';
+import { badRequestFor } from '../nest/interceptors/handler-errors.js';
+import { logRefusal } from '../nest/interceptors/handler-log.js';
 import type { RouteParameters } from '../nest/nest-internals.js';
 import type { IdempotencyScope } from './caller.js';
 import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';

@@ -2,7 +2,7 @@
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../core/errors/index.js';
 import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
-import { abandonForDiscardedBody } from '../nest/interceptors/handler-errors.js';
+import { abandonForDiscardedBody } from '../nest/interceptors/handler-log.js';
 import { hasSentError, watchRequestBody } from '../nest/interceptors/transports.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';

@@ -1,13 +1,9 @@
-// What the client of a handler receives for an error of this package, and what is logged if there is no client.
-import { BadRequestException, Logger, type ExecutionContext, type HttpException } from '@nestjs/common';
-import { detailOf, isLockError, isLockException, LockErrorCode } from '../../core/errors/index.js';
-import { printable } from '../../utils/printable.js';
-import { throttledLog } from '../../utils/throttled-log.js';
+// What the client of a handler receives for an error of this package.
+import { BadRequestException, type ExecutionContext, type HttpException } from '@nestjs/common';
+import { isLockError, isLockException, LockErrorCode } from '../../core/errors/index.js';
 import { isEventHandler } from '../nest-internals.js';
-import { RequestAbandoned } from './current-request.js';
+import { logFailedEvent, nameOf, logUndelivered, warnOfFailure } from './handler-log.js';
 import { httpResponseOf, isClientGone } from './transports.js';
-
-const logger = new Logger('LockInterceptor');
 
 /** A handler of a gateway or a microservice. */
 export interface MessageHandler {
@@ -17,14 +13,10 @@ export interface MessageHandler {
   readonly name: string;
 }
 
-export function nameOf(context: ExecutionContext): string {
-  return `${context.getClass().name}.${context.getHandler().name}`;
-}
-
 /**
  * Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is.
  *
- * @param source see {@link throttledWarningOf}
+ * @param source what logs the error: see `handler-log.ts`
  */
 export async function exceptionFor(source: object, context: ExecutionContext, error: unknown): Promise<unknown> {
   if (!isLockException(error)) return error;
@@ -51,7 +43,7 @@ export async function messageExceptionFor(
 ): Promise<unknown> {
   if (!isLockException(error)) return error;
   if (transport === 'rpc' && isEventHandler(method)) {
-    logger.error(error);
+    logFailedEvent(error);
     return error;
   }
   warnOfFailure(source, `${name} could not handle a message`, error);
@@ -79,55 +71,6 @@ async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: o
   }
 }
 
-/** Logs the error of a call whose caller has gone, unless it is the cancellation that the application asked for. */
-export function logUndelivered(source: object, name: string, error: unknown): void {
-  const { cause } = Object(error) as { cause?: unknown };
-  if (error instanceof RequestAbandoned || cause instanceof RequestAbandoned) return;
-  warnOfFailure(source, `${name} failed after its caller had gone`, error);
-}
-
-/**
- * Logs that a route is not started because its body has been discarded, and returns the error that ends the request.
- * A handler that waited for the body would never end, and would keep its key.
- */
-export function abandonForDiscardedBody(source: object, context: ExecutionContext): RequestAbandoned {
-  const reason = 'it was not started, because the body of its request was discarded unread';
-  logUndelivered(source, nameOf(context), new Error(reason));
-  return new RequestAbandoned(reason);
-}
-
-/** Logs that a locked generator has kept its key until it was garbage-collected. */
-export function logDroppedGenerator(source: object, callSite: string, key: string): void {
-  throttledWarningOf(source)(
-    'a dropped generator',
-    () =>
-      `${callSite}: its generator was dropped before its end, and kept "${key}" locked until it was garbage-collected. ` +
-      'End each iteration, with for await or return(). To send it as a stream, use pipeline() instead of pipe().',
-  );
-}
-
-/**
- * Logs the failure of a call, with a throttle for each class of error: the waiters of one key tend to fail together.
- *
- * @param source see {@link throttledWarningOf}
- */
-function warnOfFailure(source: object, what: string, error: unknown): void {
-  const { constructor } = Object(error) as { constructor?: { name: string } };
-  throttledWarningOf(source)(`${what} with ${constructor?.name}`, () => `${what}: ${detailOf(error)}`);
-}
-
-const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>();
-
-/**
- * @param source the interceptor, module or handler that logs. Each has a throttle of its own, so that the applications
- *   of a process do not silence each other
- */
-function throttledWarningOf(source: object): ReturnType<typeof throttledLog> {
-  const warn = throttledWarnings.get(source) ?? throttledLog((line) => logger.warn(printable(line)));
-  throttledWarnings.set(source, warn);
-  return warn;
-}
-
 /**
  * Returns a 400 exception if `cause` means that the request yields no valid key, and otherwise `undefined`. Any other
  * error of a key function may be a bug, which must remain a 500.
@@ -135,21 +78,4 @@ function throttledWarningOf(source: object): ReturnType<typeof throttledLog> {
 export function badRequestFor(cause: unknown): HttpException | undefined {
   if (!isLockError(cause, LockErrorCode.Key)) return undefined;
   return new BadRequestException('A value in the request is missing, invalid or too large', { cause });
-}
-
-const loggedRefusals = new WeakMap<object, Set<string>>();
-
-/**
- * Logs the first request that a route refuses with a status. A client can send anything, but the route may be at fault
- * too.
- *
- * @param application an object that exists once in each application
- */
-export function logRefusal(application: object, callSite: string, refusal: HttpException): void {
-  const line = `${callSite} refused a request with status ${refusal.getStatus()}`;
-  const logged = loggedRefusals.get(application) ?? new Set();
-  if (logged.has(line)) return;
-  loggedRefusals.set(application, logged.add(line));
-  const reason = detailOf(refusal.cause).replace(`${callSite}: `, '');
-  logger.warn(printable(`${line}, which is logged only once: ${reason}`));
 }

@@ -1,10 +1,11 @@
-import { AsyncResource } from 'node:async_hooks';
 import { Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
+import { AsyncResource } from 'node:async_hooks';
 import { Observable, type Subscriber } from 'rxjs';
 import { AsyncContext } from '../../utils/async-context.js';
 import { isEndless } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
-import { exceptionFor, logUndelivered, nameOf } from './handler-errors.js';
+import { exceptionFor } from './handler-errors.js';
+import { logUndelivered, nameOf } from './handler-log.js';
 import { LockScope } from './lock-scope.js';
 import { Relay, type RelayOptions } from './relay.js';
 import { sendsEveryValue } from './transports.js';

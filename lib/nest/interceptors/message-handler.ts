@@ -4,7 +4,8 @@ import { optionError } from '../../core/options/index.js';
 import { isObservableInstance, keepIdentity, type Method } from '../method-decorator.js';
 import { isEndless, lockIdsOf } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
-import { logUndelivered, messageExceptionFor, type MessageHandler } from './handler-errors.js';
+import { messageExceptionFor, type MessageHandler } from './handler-errors.js';
+import { logUndelivered } from './handler-log.js';
 import { LockScope } from './lock-scope.js';
 import { Relay } from './relay.js';
 
