@@ -4,7 +4,7 @@ import { checkSize } from '../core/result-codec.js';
 import { section } from '../utils/pages.js';
 import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
-import type { IdempotentCall } from './idempotency-runtime.js';
+import type { IdempotentCall } from './idempotent-call.js';
 import { differenceOf } from './origin.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
 import type { RecordCodec, SealedOutcome } from './record-codec.js';

@@ -6,7 +6,7 @@ import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
 import { show } from '../utils/show.js';
 import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './caller.js';
 import { fitsVerbatim, keyIn } from './header-value.js';
-import type { CallIdentity } from './idempotency-runtime.js';
+import type { CallIdentity } from './idempotent-call.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';
 

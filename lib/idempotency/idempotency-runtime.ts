@@ -3,7 +3,7 @@ import { AsyncResource } from 'node:async_hooks';
 import type { RecordStore } from '../core/contract/index.js';
 import { within } from '../core/deadline.js';
 import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
-import { describeStore, NamedStore } from '../core/engine/backend/named-store.js';
+import { NamedStore } from '../core/engine/backend/named-store.js';
 import { openStores } from '../core/engine/backend/open-stores.js';
 import { ownerToken } from '../core/engine/backend/owner-token.js';
 import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
@@ -36,7 +36,7 @@ import { show } from '../utils/show.js';
 import { throttledLog } from '../utils/throttled-log.js';
 import { WaitGroup } from '../utils/wait-group.js';
 import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
-import { CallQueue, type Call, type Cancellation, type QueueContext } from './call-queue.js';
+import { CallQueue, type Call, type QueueContext } from './call-queue.js';
 import { CallRecord, type RecordContext } from './call-record.js';
 import {
   DEFAULT_STORE,
@@ -46,59 +46,18 @@ import {
   type IdempotencyOptions,
   type IdempotencySettings,
 } from './idempotency-options.js';
+import type { IdempotentCall } from './idempotent-call.js';
 import { OperationNames } from './operation.js';
-import type { Origin } from './origin.js';
 import { outageReporter } from './outage-reporter.js';
 import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
+import { RecordBackend } from './record-backend.js';
 import { RecordCodec } from './record-codec.js';
 import { recordKeyOf } from './record-key.js';
-import { RecordLease, RecordWrites } from './record-lease.js';
+import { RecordLease } from './record-lease.js';
 import { RunningCalls } from './running-calls.js';
 
 /** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
 const CLOSE_TIMEOUT_MS = 2_000;
-
-/** What makes two calls the same. */
-export interface CallIdentity {
-  /**
-   * The name of a decorated method's operation. Operations share no records with each other, or with `run()`, which has
-   * none.
-   */
-  readonly operation?: string;
-  /** The `operation` of its events: the name with unresolved placeholders, or the route of a `header()` key. */
-  readonly declaredOperation?: string;
-  readonly key: string;
-  /** The key with the quotes or repeats of its header, if that had any. */
-  readonly sentKey?: string | undefined;
-  /** The digest that a repeated call must match. */
-  readonly fingerprint: string;
-  /** A digest that equal calls share, although their fingerprints can differ. Either of the two must match then. */
-  readonly equivalent?: string | undefined;
-  /** What else a repeat must match. It is stored in the outcome, where the releases without it ignore it. */
-  readonly origin?: Origin | undefined;
-}
-
-export interface IdempotentCall extends CallIdentity {
-  readonly options: IdempotencyOptions;
-  /** The call site that error messages name: `run()`, or the decorator and its method. */
-  readonly callSite: string;
-  /** The arguments of a decorated method. */
-  readonly args?: readonly unknown[];
-  /** The least that `wait` is by default, in ms. */
-  readonly minDefaultWait?: number;
-  /** Ends the wait of a handler. A manual call has the option `signal` instead. */
-  readonly cancellation?: Cancellation | undefined;
-  readonly hasClientLeft?: Call['hasClientLeft'];
-  /** Runs the callback. */
-  readonly execute: (lease: LeaseState) => Promise<Execution>;
-}
-
-/** What a running call knows of its lease. */
-export interface LeaseState {
-  /** The lease time in ms, with the module's default applied. */
-  readonly ttl: number;
-  readonly isHeld: () => boolean;
-}
 
 /** A call that asks for a record. */
 interface RecordRequest {
@@ -126,23 +85,6 @@ function outcomeOfFailedWait(error: unknown, signal: AbortSignal | undefined): O
 
 /** Whether the effect remains is unknown: a failed commit undoes it, and a timeout does not. */
 const FAILED_LATER = notReplayable('the handler completed, but an interceptor or a decorator failed or replied first');
-
-/** A record store of the module. Logs where its records are, so that two instances can be compared. */
-class RecordBackend extends NamedStore<RecordStore> {
-  readonly writes = new RecordWrites();
-
-  constructor(
-    name: string,
-    records: RecordStore,
-    private readonly logger: Logger,
-  ) {
-    super(name, records, (warning) => logger.warn(warning));
-  }
-
-  protected override onOpened(): void {
-    this.logger.log(printable(`The record store "${this.name}" is open: ${describeStore(this.store)}.`));
-  }
-}
 
 /** The internal provider behind `@Idempotent()` and `IdempotencyService`. */
 export class IdempotencyRuntime {

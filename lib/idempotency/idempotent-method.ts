@@ -15,13 +15,8 @@ import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-
 import type { HeaderKey } from './header-key.js';
 import type { HttpResponse } from './http-internals.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
-import {
-  IDEMPOTENCY_RUNTIME,
-  type CallIdentity,
-  type IdempotencyRuntimeRef,
-  type IdempotentCall,
-  type LeaseState,
-} from './idempotency-runtime.js';
+import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './idempotency-runtime.js';
+import type { CallIdentity, IdempotentCall, LeaseState } from './idempotent-call.js';
 import type { ReadIncoming } from './incoming.js';
 import type { Identify } from './key-strategies.js';
 import { contextInServiceError, type Operation } from './operation.js';

@@ -10,7 +10,8 @@ import { WakeSignal } from '../utils/wake-signal.js';
 import type { Acquisition } from './acquisition.js';
 import type { Cancellation } from './call-queue.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
-import type { IdempotencyRuntime, IdempotentCall } from './idempotency-runtime.js';
+import type { IdempotencyRuntime } from './idempotency-runtime.js';
+import type { IdempotentCall } from './idempotent-call.js';
 import {
   execute,
   notReplayable,
