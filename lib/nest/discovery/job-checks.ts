@@ -1,0 +1,91 @@
+// What the start-up refuses in the jobs of an application.
+import { LockOptionsError } from '../../core/errors/index.js';
+import { COMMON_LOCK_ADVICE } from '../../core/jobs/job.js';
+import { optionError } from '../../core/options/index.js';
+import { isScheduled } from '../jobs/schedule-internals.js';
+import type { ScheduledJob } from '../jobs/scheduler.js';
+import { runtimeRefOf } from '../runtime-ref.js';
+import type { JobInstance } from './job-instances.js';
+
+/**
+ * @param schedule what the scheduler has registered for the job
+ * @throws LockOptionsError if every instance would run the job
+ */
+export function checkTicks(
+  { job, instance, name, method, isStatic, hasClaims, hasTicks }: JobInstance,
+  hasScheduler: boolean,
+  schedule: ScheduledJob['schedule'] | undefined,
+): void {
+  if (!hasClaims) return;
+  const callSite = `@OnOneInstance() on ${job.name}`;
+  if (!hasTicks) {
+    // An override or a mock may turn the schedule off.
+    if (!job.isMethod(method)) return;
+    throw optionError(
+      callSite,
+      'the method has no @Cron(), @Interval() or @Timeout(), so there is no tick to claim, and every instance would run each call. ' +
+        'Move the decorator to the scheduled method, or use LockService.runJob() with the scheduled time. To turn a job off, leave out both decorators, or pass disabled: true to @Cron()',
+    );
+  }
+  // The scheduler itself warns that it ignores a request-scoped provider.
+  if (!isStatic || !hasScheduler) return;
+  // A test may have replaced the method on the instance, and its schedule with it.
+  if (!isScheduled(Reflect.get(instance as object, name) as object)) return;
+  runtimeRefOf(instance, callSite);
+  if (schedule?.type === 'timeout' && job.durable !== undefined) {
+    throw optionError(
+      callSite,
+      'catchUp and retries need a scheduled time that all instances share, which @Timeout() does not have. Remove them, or use @Cron()',
+    );
+  }
+  if (schedule !== undefined) return;
+  throw optionError(
+    callSite,
+    'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
+      'Use a tested version (4 to 12)',
+  );
+}
+
+/**
+ * @param keys the key of each of `jobs`
+ * @param elections the keys of the application's elections
+ * @throws LockOptionsError if a job shares its key by accident
+ */
+export function checkKeys(
+  jobs: readonly JobInstance[],
+  keys: readonly (string | undefined)[],
+  elections: readonly string[],
+): void {
+  for (const [index, one] of jobs.entries()) {
+    const key = keys[index];
+    // The `<this.…>` values of a request-scoped provider are unknown at start-up.
+    if (key === undefined) continue;
+    const other = jobs.find((each, position) => position > index && keys[position] === key && !mayShare(one, each));
+    if (other?.label === one.label && other.job === one.job) {
+      throw new LockOptionsError(
+        `${one.label} is provided twice, by ${one.module} and ${other.module}, with the job key "${key}", so one instance would be skipped. ` +
+          "Provide the class once, or add the property that distinguishes its instances to the key, as in 'sync:<this.region>'.",
+      );
+    }
+    const rival = elections.includes(key) ? `@LeaderElection("${key}")` : other?.label;
+    if (rival === undefined) continue;
+    // With separate keys alone, jobs that were meant to exclude each other would overlap.
+    const exclusion = other === undefined ? '' : ` ${COMMON_LOCK_ADVICE}.`;
+    const fix =
+      other?.job === one.job
+        ? "They inherit one decorator, so add a property that distinguishes the classes to its key, as in 'sync:<this.region>'"
+        : "Give the newer one its own key, and keep any placeholders, as in 'export:<this.region>' instead of 'sync:<this.region>'";
+    throw new LockOptionsError(
+      `${one.label} and ${rival} both use the key "${key}", so one would be skipped. ${fix}.${exclusion}`,
+    );
+  }
+}
+
+/**
+ * Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do.
+ */
+function mayShare(one: JobInstance, other: JobInstance): boolean {
+  const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
+  const shareClaims = one.hasClaims && other.hasClaims;
+  return !shareTicks && !shareClaims;
+}

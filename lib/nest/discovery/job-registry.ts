@@ -1,0 +1,130 @@
+import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
+import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { runKey } from '../../core/jobs/cursor.js';
+import { Job } from '../../core/jobs/job.js';
+import type { Timetable } from '../../core/jobs/tick.js';
+import { canonicalKey } from '../../core/keys/index.js';
+import { checkTimer } from '../jobs/schedule-internals.js';
+import { catchUp, interceptScheduler, type ScheduledJob } from '../jobs/scheduler.js';
+import { Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { locksOf } from '../lock-metadata.js';
+import { RunOnce } from '../run-once.js';
+import { decoratedClasses } from './decorated-classes.js';
+import { checkKeys, checkTicks } from './job-checks.js';
+import { jobInstancesOf, type JobInstance } from './job-instances.js';
+
+const logger = new Logger('LockModule');
+
+export interface ListedJob {
+  readonly key: string;
+  readonly job: Job;
+  readonly nextTick: number | undefined;
+  readonly timetable: Timetable | undefined;
+}
+
+/** Connects the jobs of an application to its scheduler, and validates them at start-up. */
+export
+@Injectable()
+class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModuleDestroy {
+  private jobs: readonly JobInstance[] = [];
+  private elections: readonly string[] = [];
+  private keys: ReadonlySet<string> = new Set();
+  private readonly scheduled: ScheduledJob[] = [];
+  private scheduler: ReturnType<typeof interceptScheduler> | undefined;
+  private bootstrappedAt = 0;
+  private onReady!: () => void;
+  /** Resolves after the start-up, or at the shutdown that follows a failed one. */
+  private readonly ready = new Promise<void>((resolve) => (this.onReady = resolve));
+
+  constructor(
+    @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
+    @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(Startup) startup: Startup,
+  ) {
+    startup.join(this);
+  }
+
+  /** @throws LockOptionsError if a job has no key, or a timer has a delay that Node cannot use */
+  beforeInit(): void {
+    const classes = [...decoratedClasses(this.discovery, this.scanner)];
+    Job.requireKeys(classes.flatMap(({ methods }) => methods.flatMap(({ jobs }) => jobs)));
+    for (const { type, methods } of classes) {
+      for (const { name, method, jobs } of methods)
+        if (jobs.length > 0 || locksOf(method).length > 0) checkTimer(method, `${type.name}.${name}`);
+    }
+    this.jobs = classes.flatMap(jobInstancesOf);
+    this.elections = classes.flatMap(({ election }) => election?.key ?? []).map(canonicalKey);
+    const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
+    if (instances.size > 0)
+      this.scheduler = interceptScheduler(this.discovery, instances, this.ready, (job) => this.scheduled.push(job));
+  }
+
+  /** @throws LockOptionsError, LockKeyError if a job cannot claim its ticks, or shares its key by accident */
+  afterInit(): void {
+    for (const each of this.jobs)
+      checkTicks(each, this.scheduler === 'present', this.scheduledOf(each.job, each.instance)?.schedule);
+    const keys = this.jobs.map(({ job, instance }) => job.key.tryResolve(instance));
+    checkKeys(
+      this.jobs,
+      keys.map((key) => key && canonicalKey(key)),
+      this.elections,
+    );
+    this.keys = new Set(keys.flatMap((key) => (key === undefined ? [] : [key, runKey(key)])));
+    if (this.scheduler === 'missing') {
+      const missed = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ label }) => label));
+      logger.warn(
+        `ScheduleModule is missing, so nothing runs ${[...missed].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
+      );
+    }
+    // "Declared": the scheduler starts its jobs later, and leaves out those that its options or `disabled` turn off.
+    const lines = this.scheduled.map(
+      ({ job, instance, schedule }) =>
+        `The job "${job.key.resolve(instance)}" is declared to run ${schedule.description}.`,
+    );
+    for (const line of new Set(lines)) logger.log(line);
+  }
+
+  @RunOnce()
+  onApplicationBootstrap(): void {
+    this.bootstrappedAt = Date.now();
+  }
+
+  /** Lets the durable jobs that the scheduler has started catch up, without delaying the start-up. */
+  async afterBootstrap(): Promise<void> {
+    this.onReady();
+    // After the ticks that have fired in the meantime.
+    await this.ready;
+    for (const scheduled of this.scheduled) {
+      if (scheduled.job.durable === undefined || scheduled.schedule.nextTick(this.bootstrappedAt) === undefined)
+        continue;
+      catchUp(scheduled).catch((error: unknown) => logger.error(error));
+    }
+  }
+
+  onModuleDestroy(): void {
+    this.onReady();
+  }
+
+  /** Whether a decorated method has the key, or locks it for its durable runs. */
+  has(key: string): boolean {
+    return this.keys.has(key);
+  }
+
+  /**
+   * Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the
+   * epoch.
+   */
+  list(): ListedJob[] {
+    return this.jobs.flatMap(({ job, instance }) => {
+      const key = job.key.tryResolve(instance);
+      const schedule = this.scheduledOf(job, instance)?.schedule;
+      const nextTick = schedule?.nextTick(this.bootstrappedAt);
+      const timetable = nextTick === undefined ? undefined : schedule?.timetable;
+      return key === undefined ? [] : [{ key, job, nextTick, timetable }];
+    });
+  }
+
+  private scheduledOf(job: Job, instance: unknown): ScheduledJob | undefined {
+    return this.scheduled.find((each) => each.job === job && each.instance === instance);
+  }
+}
