@@ -23,6 +23,11 @@ const STORES = STORE_ENTRY_POINTS.map(({ source }) => relative('lib', dirname(so
 
 const FOUNDATION = ['utils', 'core/(contract|deadline|errors|fingerprint|keys|options|load-package|result-codec)'];
 
+/** The folders of the engine. Each may import only those before it, and none the files that assemble them. */
+const ENGINE = ['reporting', 'backend', 'calls', 'holding', 'waiting', 'transactions'].map(
+  (name) => `core/engine/${name}`,
+);
+
 const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
 const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
 
@@ -75,6 +80,10 @@ export default {
     layer('utils-know-no-locks', lib('utils'), ['utils']),
     layer('foundation-knows-no-engine', lib(...FOUNDATION), FOUNDATION),
     layer('engine-knows-only-the-foundation', lib('core/engine'), [...FOUNDATION, 'core/engine']),
+    // The rule against cycles takes a folder together with its subfolders, so it misses one between them.
+    ...ENGINE.map((name, index) =>
+      layer(`${name}-knows-only-the-folders-before-it`, lib(name), [...FOUNDATION, ...ENGINE.slice(0, index + 1)]),
+    ),
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
     layer('nest-knows-only-core-and-sql-access', lib('nest'), ['utils', 'core', 'sql-access', 'nest']),
     layer('sql-access-knows-only-the-foundation', lib('sql-access'), [...FOUNDATION, 'sql-access']),

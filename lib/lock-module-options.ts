@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import type { Clock, LockStore } from './core/contract/index.js';
 import { requireSupport } from './core/engine/backend/backend.js';
 import { DEFAULT_STARTUP_TIMEOUT } from './core/engine/backend/open-stores.js';
-import { DEFAULT_SHUTDOWN_TIMEOUT } from './core/engine/grace-period.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT } from './core/engine/calls/grace-period.js';
 import { DEFAULT_HAND_OFF } from './core/engine/holding/hand-off.js';
 import type { LockTelemetry } from './core/engine/reporting/lock-telemetry.js';
 import {

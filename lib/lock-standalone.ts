@@ -1,5 +1,5 @@
 import { Logger, type LoggerService } from '@nestjs/common';
-import { GracePeriod, untilFinished } from './core/engine/grace-period.js';
+import { GracePeriod, untilFinished } from './core/engine/calls/grace-period.js';
 import { requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';

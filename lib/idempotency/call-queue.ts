@@ -1,7 +1,7 @@
 import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
 import { afterStall, MAX_SILENCE_MS } from '../core/deadline.js';
 import type { NamedStore } from '../core/engine/backend/named-store.js';
-import type { Activity } from '../core/engine/grace-period.js';
+import type { Activity } from '../core/engine/calls/grace-period.js';
 import { RETRY_BACKOFF } from '../core/engine/waiting/acquirer.js';
 import {
   IdempotencyConflictError,

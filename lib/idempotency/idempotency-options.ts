@@ -1,7 +1,7 @@
 import type { ConfigurableModuleAsyncOptions } from '@nestjs/common';
 import { systemClock, type Clock, type RecordStore } from '../core/contract/index.js';
 import { DEFAULT_STARTUP_TIMEOUT } from '../core/engine/backend/open-stores.js';
-import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/grace-period.js';
+import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/calls/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {

@@ -6,7 +6,7 @@ import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
 import { NamedStore } from '../core/engine/backend/named-store.js';
 import { openStores } from '../core/engine/backend/open-stores.js';
 import { ownerToken } from '../core/engine/backend/owner-token.js';
-import { GracePeriod, type Activity } from '../core/engine/grace-period.js';
+import { GracePeriod, type Activity } from '../core/engine/calls/grace-period.js';
 import { EventHub } from '../core/engine/reporting/event-hub.js';
 import {
   IDEMPOTENCY_EVENT_NAMES,

@@ -1,5 +1,5 @@
 import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
-import type { Activity } from '../core/engine/grace-period.js';
+import type { Activity } from '../core/engine/calls/grace-period.js';
 import type { DuplicateReason } from '../core/engine/reporting/idempotency-events.js';
 import { detailOf } from '../core/errors/index.js';
 import { backoff } from '../utils/backoff.js';

@@ -2,7 +2,7 @@ import type { Clock, LockStore } from '../../lib/core/contract/index.js';
 import { DEFAULT_HAND_OFF } from '../../lib/core/engine/holding/hand-off.js';
 import type { Hold } from '../../lib/core/engine/holding/hold.js';
 import { LockEngine } from '../../lib/core/engine/lock-engine.js';
-import type { LockRequest } from '../../lib/core/engine/lock-request.js';
+import type { LockRequest } from '../../lib/core/engine/calls/lock-request.js';
 import type { KeyQueue } from '../../lib/core/engine/waiting/key-queue.js';
 
 /** What a call asks for unless a test says otherwise. Times in ms. */

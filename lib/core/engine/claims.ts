@@ -5,7 +5,7 @@ import { isRetryable, LockShutdownError, LockUnavailableError } from '../errors/
 import type { Backend } from './backend/backend.js';
 import { identityOf, marksOf, withMarks, type ClaimMarks } from './backend/claim-owner.js';
 import { checkAcquired, checkedInspect, checkedTransfer } from './backend/reply-validation.js';
-import type { EngineContext } from './engine-context.js';
+import type { EngineContext } from './holding/engine-context.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 

@@ -1,6 +1,6 @@
 // Refuses the calls whose lock or record a transaction would defeat. Most calls are in none, and get no promise.
 import type { ExecutionContext } from '@nestjs/common';
-import { limitOf } from '../../core/engine/lock-request.js';
+import { limitOf } from '../../core/engine/calls/lock-request.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { modeOf, type LockStore } from '../../../lib/core/contract/index.js';
 import type { Hold } from '../../../lib/core/engine/holding/hold.js';
-import type { LockRequest } from '../../../lib/core/engine/lock-request.js';
+import type { LockRequest } from '../../../lib/core/engine/calls/lock-request.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { codeOf } from '../../support/failure.js';
 import { VirtualFleet } from '../../support/fakes/virtual-fleet.js';

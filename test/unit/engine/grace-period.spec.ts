@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import type { LockStore } from '../../../lib/core/contract/index.js';
-import type { ApplicationState } from '../../../lib/core/engine/grace-period.js';
+import type { ApplicationState } from '../../../lib/core/engine/calls/grace-period.js';
 import type { LockEngine } from '../../../lib/core/engine/lock-engine.js';
 import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { Campaign } from '../../../lib/core/runtime/campaign.js';

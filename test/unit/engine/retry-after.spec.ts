@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import type { LockRequest } from '../../../lib/core/engine/lock-request.js';
+import type { LockRequest } from '../../../lib/core/engine/calls/lock-request.js';
 import type { LockContendedError } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { TestEngine } from '../../support/test-engine.js';

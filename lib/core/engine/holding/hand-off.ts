@@ -1,5 +1,5 @@
 import { HAND_OFF_BITS } from '../../contract/index.js';
-import { limitOf, type LockRequest } from '../lock-request.js';
+import { limitOf, type LockRequest } from '../calls/lock-request.js';
 import type { Hold } from './hold.js';
 
 /** Limits on passing a lease between local callers before other processes get their turn. */

@@ -8,7 +8,7 @@ import {
 } from '../../contract/index.js';
 import type { Backend } from '../backend/backend.js';
 import { checkedRenew, checkReleased, isTime } from '../backend/reply-validation.js';
-import type { EngineContext } from '../engine-context.js';
+import type { EngineContext } from './engine-context.js';
 
 /** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
 const RENEW_WHEN_LEFT = 2 / 3;

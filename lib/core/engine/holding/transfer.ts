@@ -5,7 +5,7 @@ import type { StoreHold, TransferRequest } from '../../contract/index.js';
 import { LockLostError, LockOptionsError, LockUnavailableError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import { checkedTransfer } from '../backend/reply-validation.js';
-import type { EngineContext } from '../engine-context.js';
+import type { EngineContext } from './engine-context.js';
 
 /** A lock that no process holds: its store, its keys, and the secrets that resume them. */
 interface DetachedLock {

@@ -1,17 +1,16 @@
 import type { Clock, Timer } from '../../contract/index.js';
 import type { LockLostError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
+import type { CallerTransaction } from '../calls/caller.js';
 import type { Hold } from '../holding/hold.js';
-import { limitOf } from '../lock-request.js';
+import { limitOf } from '../calls/lock-request.js';
 import type { KeyQueue } from '../waiting/key-queue.js';
 import type { Waiter } from '../waiting/waiter.js';
 
 /** A transaction, as its keys see it. */
-export interface Keeper {
+export interface Keeper extends CallerTransaction {
   /** The keys that it must release or pass on when it ends. */
   readonly kept: Set<KeptKey>;
-  /** Whether it is `other`, or runs as a part of it. */
-  isWithin(other: Keeper): boolean;
 }
 
 /** The keys that an outermost transaction and its inner ones keep, or wait for. */

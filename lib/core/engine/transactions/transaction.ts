@@ -3,8 +3,9 @@ import { deferErrors } from '../../../utils/deferred-errors.js';
 import { isThenable } from '../../../utils/thenable.js';
 import type { Clock } from '../../contract/index.js';
 import { LockLostError } from '../../errors/index.js';
+import type { CallerTransaction } from '../calls/caller.js';
 import type { Hold } from '../holding/hold.js';
-import { limitOf, type LockCall } from '../lock-request.js';
+import { limitOf, type LockCall } from '../calls/lock-request.js';
 import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 
 const scopes = new AsyncContext<TransactionScope>();
@@ -103,7 +104,7 @@ export class Transaction implements Keeper {
     for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options.onLost);
   }
 
-  isWithin(other: Keeper): boolean {
+  isWithin(other: CallerTransaction): boolean {
     return this === other || (this.outer?.active?.transaction.isWithin(other) ?? false);
   }
 

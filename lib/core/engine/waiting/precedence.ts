@@ -1,4 +1,4 @@
-import type { Caller } from '../caller.js';
+import type { Caller } from '../calls/caller.js';
 import type { HoldSet } from '../holding/hold-set.js';
 import type { KeyQueue } from './key-queue.js';
 

@@ -1,7 +1,7 @@
-import type { LockMode } from '../contract/index.js';
-import type { LockContendedError } from '../errors/index.js';
-import type { ResolvedLockOptions } from '../options/index.js';
-import type { Backend } from './backend/backend.js';
+import type { LockMode } from '../../contract/index.js';
+import type { LockContendedError } from '../../errors/index.js';
+import type { ResolvedLockOptions } from '../../options/index.js';
+import type { Backend } from '../backend/backend.js';
 
 /** The options that apply to each key of a call. Durations are in ms. */
 interface KeyOptions extends Pick<ResolvedLockOptions, 'renew' | 'wait' | 'maxHold' | 'minHold' | 'maxWaiters'> {

@@ -1,12 +1,12 @@
-import type { Fifo } from '../../utils/fifo.js';
-import type { WaitGroup } from '../../utils/wait-group.js';
-import type { Clock } from '../contract/index.js';
-import type { Cleaner } from './backend/cleaner.js';
-import type { HandOffLimits } from './holding/hand-off.js';
-import type { Hold } from './holding/hold.js';
-import type { Watchdog } from './holding/watchdog.js';
-import type { LockEventHub } from './reporting/lock-events.js';
-import type { LockTracer } from './reporting/lock-telemetry.js';
+import type { Fifo } from '../../../utils/fifo.js';
+import type { WaitGroup } from '../../../utils/wait-group.js';
+import type { Clock } from '../../contract/index.js';
+import type { Cleaner } from '../backend/cleaner.js';
+import type { HandOffLimits } from './hand-off.js';
+import type { Hold } from './hold.js';
+import type { Watchdog } from './watchdog.js';
+import type { LockEventHub } from '../reporting/lock-events.js';
+import type { LockTracer } from '../reporting/lock-telemetry.js';
 
 /** The collaborators that all queues, holds and leases of one engine share. */
 export interface EngineContext {

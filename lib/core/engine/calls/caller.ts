@@ -1,10 +1,15 @@
 import { AsyncResource } from 'node:async_hooks';
-import type { EngineContext } from './engine-context.js';
-import type { LockEventName, LockEvents } from './reporting/lock-events.js';
-import type { Transaction, TransactionScope } from './transactions/transaction.js';
+import type { Clock } from '../../contract/index.js';
+import type { LockEventHub, LockEventName, LockEvents } from '../reporting/lock-events.js';
+
+/** A transaction of the application, as waiters and holds see it. */
+export interface CallerTransaction {
+  /** Whether it is `other`, or runs as a part of it. */
+  isWithin(other: CallerTransaction): boolean;
+}
 
 /** The state of one call that spans all of its keys. Must be created in the async context of that call. */
-export class Caller {
+export class Caller<T extends CallerTransaction = CallerTransaction> {
   /** The start of the call, from which `wait` counts. */
   readonly since: number;
   /** Orders the call in a queue. It is the start of the call, unless the call has taken precedence. */
@@ -20,16 +25,16 @@ export class Caller {
   readonly #asyncContext = new AsyncResource('DistributedLock');
 
   constructor(
-    private readonly context: EngineContext,
+    private readonly context: { readonly clock: Clock; readonly events: LockEventHub },
     release: 'automatic' | 'manual',
-    private readonly scope?: TransactionScope,
+    private readonly scope?: { readonly active: { readonly transaction: T } | undefined },
   ) {
     this.isManual = release === 'manual';
     this.rank = this.since = context.clock.now();
   }
 
   /** The transaction that the call is a part of, unless that has gone on without it. */
-  get transaction(): Transaction | undefined {
+  get transaction(): T | undefined {
     return this.scope?.active?.transaction;
   }
 

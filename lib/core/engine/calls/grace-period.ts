@@ -1,6 +1,6 @@
 import { clearInterval, setInterval } from 'node:timers';
-import { WakeSignal } from '../../utils/wake-signal.js';
-import { systemClock, type Timer } from '../contract/index.js';
+import { WakeSignal } from '../../../utils/wake-signal.js';
+import { systemClock, type Timer } from '../../contract/index.js';
 
 /** Activities are polled, so that calls pay nothing for the shutdown before it begins. */
 const POLL_INTERVAL_MS = 20;
