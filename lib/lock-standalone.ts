@@ -66,7 +66,7 @@ class ClosableLockService extends LockService implements StandaloneLockService {
   async #close(): Promise<void> {
     const { engine } = this.runtime;
     // The wait in engine.close() would not end under a test's fake timers.
-    await untilFinished([GracePeriod.idle([engine.beginShutdown(this.#shutdownTimeout)])]);
+    await untilFinished([GracePeriod.idle([engine.shutdown.begin(this.#shutdownTimeout)])]);
     await closeRuntime(this.runtime, this.#logger, 'createLockService()');
   }
 }

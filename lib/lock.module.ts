@@ -100,7 +100,7 @@ async function start(
   if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);
   shutdown.join({
     module: 'LockModule',
-    begin: () => runtime.engine.beginShutdown(options.shutdownTimeout),
+    begin: () => runtime.engine.shutdown.begin(options.shutdownTimeout),
     close: () => closeRuntime(runtime, logger, 'LockModule').finally(() => ref.close()),
   });
   return runtime;

@@ -206,7 +206,7 @@ export class LockService {
   async forceRelease(key: string, options?: { readonly store?: string }): Promise<boolean> {
     const checked = checkKey(key, 'forceRelease()');
     const backend = this.runtime.backend(options, 'forceRelease()');
-    return this.runtime.engine.forceRelease(backend, checked);
+    return this.runtime.engine.admin.forceRelease(backend, checked);
   }
 
   /** The label of this process as a holder: the module's `instance` option, or the host name and process id. */

@@ -25,7 +25,7 @@ interface JobRow {
 export async function jobsCommand(locks: LockService, asJson: boolean): Promise<number> {
   const { runtime } = locks;
   const backend = runtime.backend(undefined, 'jobs');
-  const found = await runtime.engine.list(backend, { prefix: CLAIM_PREFIX, limit: MAX_CLAIMS });
+  const found = await runtime.engine.admin.list(backend, { prefix: CLAIM_PREFIX, limit: MAX_CLAIMS });
   if (found.length === MAX_CLAIMS)
     console.error(`Only ${MAX_CLAIMS} claims were read, so jobs and ticks may be missing.`);
   const entries = found.map(({ key, label }) => ({ ...parseClaimKey(key), label, isCursor: isCursorKey(key) }));

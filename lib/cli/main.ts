@@ -189,7 +189,7 @@ async function list(
   const backend = locks.runtime.backend(undefined, 'list');
   // One extra key shows whether the list is complete.
   const search = (text: string) =>
-    engine.list(backend, { prefix: withoutWildcard(text), exclude: CLAIM_PREFIX, limit: limit + 1 });
+    engine.admin.list(backend, { prefix: withoutWildcard(text), exclude: CLAIM_PREFIX, limit: limit + 1 });
   const found = await searchAsTyped(prefix, backend.store.description, search, ({ length }) => length === 0);
   if (found.length === 0 && isPattern(withoutWildcard(prefix))) {
     throw new LockKeyError(
@@ -231,7 +231,7 @@ function tableOf(keys: readonly ListedKey[]): string {
 
 /** Unlike `locks.inspect()`, returns the owner tokens, which tell two holders of one process apart. */
 function inspect({ runtime }: LockService, key: string): Promise<StoreInspection | undefined> {
-  return runtime.engine.inspect(runtime.backend(undefined, 'inspect'), key);
+  return runtime.engine.admin.inspect(runtime.backend(undefined, 'inspect'), key);
 }
 
 async function release(locks: LockService, found: ListedKey, sure: boolean): Promise<number> {
@@ -250,7 +250,7 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
     if (now !== undefined && ownersOf(now)?.join() !== owners?.join())
       return print(`"${found.key}" now has a different holder. Nothing was released.`, 1);
   }
-  return (await runtime.engine.forceRelease(runtime.backend(undefined, 'release'), found.key, owners))
+  return (await runtime.engine.admin.forceRelease(runtime.backend(undefined, 'release'), found.key, owners))
     ? print(`"${found.key}" was released.`)
     : print(`"${found.key}" is no longer held by that holder.`, 1);
 }

@@ -1,7 +1,7 @@
 // The JSON that the page receives on each refresh.
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
-import type { WaitingCalls } from '../core/engine/lock-engine.js';
+import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../core/runtime/job-inspection.js';

@@ -127,7 +127,7 @@ export class InspectorService {
   private async findByPrefix(backend: Backend, prefix: string): Promise<SearchResult> {
     if (backend.store.list === undefined) return { ...(await this.findByKey(backend, prefix)), unlisted: true };
     const request = { prefix: withoutWildcard(prefix), exclude: CLAIM_PREFIX, limit: MAX_LISTED_LOCKS };
-    const found = (await this.locks.runtime.engine.list(backend, request)).map((lock) =>
+    const found = (await this.locks.runtime.engine.admin.list(backend, request)).map((lock) =>
       this.withWaiting(backend, lock),
     );
     return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
@@ -153,13 +153,13 @@ export class InspectorService {
   }
 
   private async findByKey(backend: Backend, key: string): Promise<SearchResult> {
-    const lock = isKey(key) ? await this.locks.runtime.engine.inspect(backend, key) : undefined;
+    const lock = isKey(key) ? await this.locks.runtime.engine.admin.inspect(backend, key) : undefined;
     const found = lock === undefined ? [] : [this.withWaiting(backend, { ...lock, key: canonicalKey(key) })];
     return { found, more: false, unlisted: false };
   }
 
   private withWaiting(backend: Backend, lock: ListedKey): HeldLock {
-    return { ...lock, waiting: this.locks.runtime.engine.waitingCalls(backend, lock) };
+    return { ...lock, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
   }
 
   private backend(store: string | undefined): Backend {
@@ -199,7 +199,7 @@ export class InspectorService {
   }
 
   private async holder(key: string, store?: string): Promise<ShownHolder | null> {
-    const lock = await this.locks.runtime.engine.inspect(this.backend(store), key);
+    const lock = await this.locks.runtime.engine.admin.inspect(this.backend(store), key);
     return lock === undefined ? null : shownHolder(lock);
   }
 }

@@ -62,10 +62,10 @@ export class LockReleases {
       ),
     );
     const owners = selected.holders.map(({ owner }) => owner);
-    const released = await runtime.engine.forceRelease(backend, key, owners).catch(ifUnavailable('unknown'));
+    const released = await runtime.engine.admin.forceRelease(backend, key, owners).catch(ifUnavailable('unknown'));
     if (released === true) return hasOthers ? 'partly' : 'released';
     if (released === false) return 'ended';
-    const now = await runtime.engine.inspect(backend, key).catch(ifUnavailable('unknown'));
+    const now = await runtime.engine.admin.inspect(backend, key).catch(ifUnavailable('unknown'));
     if (now === 'unknown') return now;
     const remaining = new Set(holdersOf(now).map(({ owner }) => owner));
     return owners.some((owner) => remaining.has(owner)) ? 'unknown' : 'ended';
@@ -81,7 +81,7 @@ export class LockReleases {
     const spellings = [typed, unescaped(trimmed), withoutNamespace(trimmed, backend.store.description)];
     let isHeld = false;
     for (const key of new Set(spellings.filter(isKey).map(canonicalKey))) {
-      const found = await this.locks.runtime.engine.inspect(backend, key);
+      const found = await this.locks.runtime.engine.admin.inspect(backend, key);
       if (found === undefined) continue;
       const all = holdersOf(found);
       const holders = all.flatMap(({ owner, ...holder }) =>

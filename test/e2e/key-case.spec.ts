@@ -98,7 +98,9 @@ describe('a key with an ID in upper case', () => {
     expect(await locks.list({ prefix: UPPER })).toMatchObject([{ key: LOWER }]);
     // The command line calls the engine.
     const { runtime } = locks;
-    expect(await runtime.engine.inspect(runtime.backend(undefined, 'test'), UPPER)).toMatchObject({ label: 'web-1' });
+    expect(await runtime.engine.admin.inspect(runtime.backend(undefined, 'test'), UPPER)).toMatchObject({
+      label: 'web-1',
+    });
     expect(await locks.forceRelease(UPPER)).toBe(true);
     expect(await waiting).toBe('ran');
   });

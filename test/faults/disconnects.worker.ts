@@ -9,7 +9,6 @@ import { setImmediate as endOfTurn, setTimeout as sleep } from 'node:timers/prom
 import { LockRuntime } from '../../lib/core/runtime/lock-runtime.js';
 import { DistributedLock, LockModule, LockService } from '../../lib/index.js';
 import { redisStore } from '../../lib/stores/redis/store/index.js';
-import { queuesOf } from '../support/test-engine.js';
 import { answerCalls } from '../support/workers/answer-calls.js';
 
 export interface Config {
@@ -124,7 +123,7 @@ async function report(): Promise<Report> {
   // Each inspect() leaves a callback for the end of its turn of the event loop: it has run then.
   await endOfTurn();
   return {
-    queues: queuesOf(engine).length,
+    queues: engine.queues.all().length,
     taken: inspected.flatMap((found) => found?.key ?? []),
     bodies,
     gone,

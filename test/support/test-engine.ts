@@ -3,7 +3,6 @@ import { DEFAULT_HAND_OFF } from '../../lib/core/engine/holding/hand-off.js';
 import type { Hold } from '../../lib/core/engine/holding/hold.js';
 import { LockEngine } from '../../lib/core/engine/lock-engine.js';
 import type { LockRequest } from '../../lib/core/engine/calls/lock-request.js';
-import type { KeyQueue } from '../../lib/core/engine/waiting/key-queue.js';
 
 /** What a call asks for unless a test says otherwise. Times in ms. */
 export const REQUEST = {
@@ -37,11 +36,6 @@ export class TestEngine {
   async close(): Promise<void> {
     await this.engine.close(0);
   }
-}
-
-/** Returns the engine's state for each key. A leaked queue changes no behaviour, so this reads a private member. */
-export function queuesOf(engine: LockEngine): KeyQueue[] {
-  return engine['allQueues']();
 }
 
 /** Returns what `guardTxn()` needs of a lock. */

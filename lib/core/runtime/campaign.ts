@@ -55,8 +55,8 @@ export class Campaign {
     const stepDown = (): void => term.abort(new LockLostError(this.call.keys.join(), 'the leader stepped down'));
     const subscriptions = [
       forwardAbort(this.call.signal, wait),
-      forwardAbort(engine.shutdownAnnounced, wait),
-      forwardAbort(engine.shutdownAnnounced, term),
+      forwardAbort(engine.shutdown.announced, wait),
+      forwardAbort(engine.shutdown.announced, term),
     ];
     const call = { ...this.call, signal: wait.signal, bodySignal: term.signal, beforeRelease: stepDown };
     try {

@@ -195,7 +195,7 @@ export class DurableCall<T> {
   }
 
   #sleep(delay: number): Promise<void> {
-    const { clock, shutdownAnnounced } = this.progress.context.runtime.engine;
-    return sleep(clock, delay, { until: shutdownAnnounced });
+    const { clock, shutdown } = this.progress.context.runtime.engine;
+    return sleep(clock, delay, { until: shutdown.announced });
   }
 }

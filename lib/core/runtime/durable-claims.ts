@@ -24,7 +24,7 @@ export async function durableClaim(
   givesUp: () => boolean,
 ): Promise<Claimant> {
   const { engine } = context.runtime;
-  const isInterrupted = (): boolean => engine.shutdownAnnounced.aborted;
+  const isInterrupted = (): boolean => engine.shutdown.announced.aborted;
   const claim = await context.headStart.claim(backend, job, tick, { isOverdue: givesUp, isInterrupted });
   const claimant = claim.won
     ? { isDurable: true, holder: engine.label }
@@ -53,7 +53,7 @@ export async function recordPlainRun(
   tick: Tick,
 ): Promise<void> {
   const givesUp = (): boolean =>
-    context.runtime.engine.shutdownAnnounced.aborted || context.wallClock() >= deadlineOf(tick, job.onOneInstance);
+    context.runtime.engine.shutdown.announced.aborted || context.wallClock() >= deadlineOf(tick, job.onOneInstance);
   const stored = new StoredCursor(context, backend, job.key, givesUp);
   const found = await stored.read();
   if (found === undefined) return;

@@ -108,7 +108,7 @@ export class DurableProgress<T> {
   }
 
   get isStopping(): boolean {
-    return this.context.runtime.engine.shutdownAnnounced.aborted;
+    return this.context.runtime.engine.shutdown.announced.aborted;
   }
 
   get window(): number {

@@ -39,7 +39,7 @@ export class HeadStart {
    * @returns `left` if a shutdown has ended the wait for a server, which is then to run the tick
    */
   async give(backend: Backend, job: ClaimedJob, tick?: Tick): Promise<'none' | 'given' | 'left'> {
-    const { clock, shutdownAnnounced } = this.engine;
+    const { clock, shutdown } = this.engine;
     const state = this.state();
     if (!this.#isStandby(backend)) return 'none';
     const rank = state === 'started' && this.#ranLastTick.get(job.key) ? 'ranLastTick' : state;
@@ -47,8 +47,8 @@ export class HeadStart {
     const now = this.wallClock();
     if (tick !== undefined && tick.window > 0 && (await this.#hasServer(backend, job, tick))) {
       // The server's timer can fire anywhere in the period.
-      await sleep(clock, tick.time + tick.window + headStart - this.wallClock(), { until: shutdownAnnounced });
-      return shutdownAnnounced.aborted ? 'left' : 'given';
+      await sleep(clock, tick.time + tick.window + headStart - this.wallClock(), { until: shutdown.announced });
+      return shutdown.announced.aborted ? 'left' : 'given';
     }
     const start = tick === undefined || tick.window > 0 ? now : Math.min(tick.time, now);
     const delay = start + headStart - this.wallClock();

@@ -62,12 +62,12 @@ export function readListOptions(options: ListOptions): ListRequest & { readonly 
 }
 
 export async function inspect(engine: LockEngine, backend: Backend, key: string): Promise<LockInspection | undefined> {
-  const found = await engine.inspect(backend, key);
+  const found = await engine.admin.inspect(backend, key);
   return found && toInspection(engine, backend, canonicalKey(key), found);
 }
 
 export async function list(engine: LockEngine, backend: Backend, request: ListRequest): Promise<LockInspection[]> {
-  const found = await engine.list(backend, { ...request, exclude: CLAIM_PREFIX });
+  const found = await engine.admin.list(backend, { ...request, exclude: CLAIM_PREFIX });
   return found.map((each) => toInspection(engine, backend, each.key, each));
 }
 
@@ -84,7 +84,7 @@ function toInspection(engine: LockEngine, backend: Backend, key: string, found: 
     store: backend.name,
     ...toHolder(found),
     waiters,
-    localWaiters: engine.localWaiters(backend, key),
+    localWaiters: engine.admin.localWaiters(backend, key),
     limit,
     holders: holdersOf(found).map(toHolder),
   };

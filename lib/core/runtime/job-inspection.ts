@@ -49,9 +49,10 @@ export async function progressOf(runtime: LockRuntime, job: KnownJob): Promise<J
   if (options !== undefined && options.durable === undefined) return undefined;
   // Before the cursor is read, which may not have a tick that becomes due in the meantime.
   const now = Date.now();
-  const read = () => engine.inspect(backend, cursorKey(key));
+  const read = () => engine.admin.inspect(backend, cursorKey(key));
   const first = await read();
-  const isUnlocked = decodeCursor(first?.label)?.state === 'running' && !(await engine.inspect(backend, runKey(key)));
+  const isUnlocked =
+    decodeCursor(first?.label)?.state === 'running' && !(await engine.admin.inspect(backend, runKey(key)));
   // The run may have ended since the cursor was read.
   const last = isUnlocked ? await read() : first;
   const cursor = decodeCursor(last?.label);

@@ -71,10 +71,10 @@ export class JobRunner implements DurableContext {
     if (tick === undefined) return undefined;
     // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
     // instances from running the tick.
-    const isStopping = engine.shutdownAnnounced.aborted && !engine.isNested;
+    const isStopping = engine.shutdown.announced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
-    return engine.runTask(describe(job), async (isInterrupted) => {
+    return engine.tasks.run(describe(job), async (isInterrupted) => {
       const skip: Skip | undefined = isStopping
         ? { reason: 'shutdown' }
         : await this.#claim(backend, job, { tick, timetable }, isInterrupted);
@@ -108,7 +108,7 @@ export class JobRunner implements DurableContext {
     const start = (): Promise<T> => reportRun(engine, about, body);
     if (job.withoutOverlapping === undefined) {
       this.#runsWithoutLock.add(about);
-      return engine.runTask(describe(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
+      return engine.tasks.run(describe(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
     }
     const onContended = ({ holder }: ContendedInfo): void =>
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
@@ -125,11 +125,11 @@ export class JobRunner implements DurableContext {
     const { engine, defaults } = this.runtime;
     if (!isDurable(job) || !defaults.enabled) return;
     const request = { job, tick: undefined, timetable, call: () => undefined };
-    while (!engine.shutdownAnnounced.aborted) {
-      await sleep(engine.clock, WATCH_INTERVAL_MS, { keepAlive: false, until: engine.shutdownAnnounced });
+    while (!engine.shutdown.announced.aborted) {
+      await sleep(engine.clock, WATCH_INTERVAL_MS, { keepAlive: false, until: engine.shutdown.announced });
       const refresh = () => new DurableProgress(this, this.check(job), request).refresh();
       // The next tick reports a failure.
-      await engine.runTask(describe(job), refresh).catch(() => undefined);
+      await engine.tasks.run(describe(job), refresh).catch(() => undefined);
     }
   }
 
@@ -146,7 +146,7 @@ export class JobRunner implements DurableContext {
   /** The calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. */
   #runDurably<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
     const id = durableId(backend, request.job);
-    return this.runtime.engine.runTask(describe(request.job), (isInterrupted) => {
+    return this.runtime.engine.tasks.run(describe(request.job), (isInterrupted) => {
       const call = new DurableCall(new DurableProgress(this, backend, request), isInterrupted);
       const earlier = this.#durableCalls.get(id);
       const result = Promise.all([call.announce(), earlier]).then(() => call.finish());
@@ -168,7 +168,7 @@ export class JobRunner implements DurableContext {
     if (!isClaimed(job) || !this.runtime.defaults.enabled) return undefined;
     const isOverdue = (): boolean => this.wallClock() >= deadlineOf(tick, job.onOneInstance);
     const headStart = await this.headStart.give(backend, job, tick);
-    if (headStart === 'left' || isInterrupted() || this.runtime.engine.isClosed) return { reason: 'shutdown' };
+    if (headStart === 'left' || isInterrupted() || this.runtime.engine.shutdown.isClosed) return { reason: 'shutdown' };
     if (isOverdue()) return { reason: 'late' };
 
     const claim = await this.headStart.claim(backend, job, tick, { isOverdue, isInterrupted });

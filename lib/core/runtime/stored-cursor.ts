@@ -83,7 +83,7 @@ export class StoredCursor {
   async persist<T>(request: () => Promise<T>): Promise<T> {
     const { backend, jobKey: key } = this;
     const { engine } = this.context.runtime;
-    for (let failures = 0; !engine.isClosed; failures += 1) {
+    for (let failures = 0; !engine.shutdown.isClosed; failures += 1) {
       try {
         if (!backend.isOpen) await backend.open();
         return await request();

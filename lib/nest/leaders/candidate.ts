@@ -40,10 +40,10 @@ export class Candidate {
 
   /** Campaigns again after each term, until the application shuts down. Never rejects. */
   async run(): Promise<void> {
-    const { clock, shutdownAnnounced } = this.engine;
+    const { clock, shutdown } = this.engine;
     // In a worker without a server, nothing else may keep the process alive between two terms.
     const pause = new WakeSignal({ clock, keepAlive: true });
-    onAbort(shutdownAnnounced, () => pause.notify());
+    onAbort(shutdown.announced, () => pause.notify());
     for (;;) {
       let wasDeposed = false;
       try {
@@ -53,7 +53,7 @@ export class Candidate {
         const isExpected = error instanceof LockShutdownError || error instanceof LockLostError;
         if (!isExpected) this.onError('this instance could not be elected', error);
       }
-      if (shutdownAnnounced.aborted) return;
+      if (shutdown.announced.aborted) return;
       if (!wasDeposed) await pause.sleep(this.campaign.ttl * PAUSE_TTL_FRACTION);
     }
   }

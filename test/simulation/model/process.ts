@@ -12,7 +12,6 @@ import { IdempotencyService } from '../../../lib/idempotency/idempotency.service
 import { LockService } from '../../../lib/lock.service.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
-import { queuesOf } from '../../support/test-engine.js';
 import type { Environment } from '../environment.js';
 import type { Host } from './host.js';
 import { StoreClient } from './store-client.js';
@@ -79,11 +78,11 @@ export class Process {
   }
 
   announceShutdown(): void {
-    this.#engine.announceShutdown();
+    this.#engine.shutdown.announce();
   }
 
   get queueCount(): number {
-    return queuesOf(this.#engine).length;
+    return this.#engine.queues.all().length;
   }
 
   shutDown(timeout: number): Promise<void> {
@@ -100,9 +99,9 @@ export class Process {
   async #shutDown(timeout: number): Promise<void> {
     this.shutdownAt = this.host.now();
     this.shutdownTimeout = timeout;
-    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('intact').finished;
+    if (timeout > 0) await this.#engine.shutdown.begin(timeout).finishCalls('intact').finished;
     this.destroyedAt = this.host.now();
-    if (timeout > 0) await this.#engine.beginShutdown(timeout).finishCalls('destroyed').finished;
+    if (timeout > 0) await this.#engine.shutdown.begin(timeout).finishCalls('destroyed').finished;
     this.closingAt = this.host.now();
     await this.#engine.close(timeout);
   }

@@ -7,7 +7,7 @@ import { Campaign } from '../../../lib/core/runtime/campaign.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, LockShutdownError, type Lock } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { queuesOf, TestEngine } from '../../support/test-engine.js';
+import { TestEngine } from '../../support/test-engine.js';
 import { elapse, Gate } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
 
@@ -67,9 +67,9 @@ describe('an announced shutdown', () => {
   it('neither refuses nor limits calls', async () => {
     const lock = await locks.acquire('k');
     const waiting = locks.withLock('k', () => 'ran');
-    engine.announceShutdown();
+    engine.shutdown.announce();
     await elapse(60_000);
-    expect([engine.shutdownAnnounced.aborted, lock.signal.aborted]).toEqual([true, false]);
+    expect([engine.shutdown.announced.aborted, lock.signal.aborted]).toEqual([true, false]);
     await lock.release();
     await expect(waiting).resolves.toBe('ran');
   });
@@ -79,12 +79,12 @@ describe('during the grace period', () => {
   it('a waiter gets its key when the holder ends', async () => {
     void locks.withLock('k', () => elapse(300));
     const waiting = outcomeOf(locks.withLock('k', () => 'ran'));
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await waiting).toEqual({ value: 'ran', at: 300 });
   });
 
   it('a new call is served, even after the timeout', async () => {
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     await elapse(5 * TIMEOUT);
     await expect(locks.withLock('k', ({ signal }) => elapse(100).then(() => signal.aborted))).resolves.toBe(false);
   });
@@ -93,15 +93,15 @@ describe('during the grace period', () => {
     await other.acquire('k');
     const waiting = outcomeOf(locks.acquire('k'));
     await elapse(3_000);
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await waiting).toEqual(shutdownAt(3_000 + TIMEOUT));
     await elapse(POLL);
-    expect(queuesOf(engine)).toHaveLength(0);
+    expect(engine.queues.all()).toHaveLength(0);
   });
 
   it('a shorter wait ends as contended', async () => {
     await other.acquire('k');
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await outcomeOf(locks.acquire('k', { wait: 300 }))).toMatchObject({
       error: { code: 'LOCK_CONTENDED' },
       at: 300,
@@ -110,7 +110,7 @@ describe('during the grace period', () => {
 
   it('a wait and a hold that start late each get the full timeout', async () => {
     await other.acquire('taken');
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     await elapse(900 - POLL / 2);
     const ends = await Promise.all([outcomeOf(locks.acquire('taken')), locks.withLock('free', abortOf)]);
     expect(ends).toEqual([shutdownAt(900 + TIMEOUT), shutdownAt(900 + TIMEOUT)]);
@@ -125,7 +125,7 @@ describe('during the grace period', () => {
       return 'done';
     });
     await work.reached;
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await abortOf(lock)).toEqual(shutdownAt(TIMEOUT));
 
     await expect(other.acquire('k', { wait: 5_000 })).rejects.toMatchObject({ code: 'LOCK_CONTENDED' });
@@ -139,26 +139,27 @@ describe('during the grace period', () => {
     await other.acquire('d');
     const body = jest.fn();
     const waiting = outcomeOf(locks.withLock(['c', 'd'], body));
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await waiting).toEqual(shutdownAt(TIMEOUT));
     expect(body).not.toHaveBeenCalled();
   });
 
   it('a second start does not extend the timeout', async () => {
     const aborted = abortOf(await locks.acquire('k'));
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     await elapse(500);
-    engine.beginShutdown(TIMEOUT);
+    engine.shutdown.begin(TIMEOUT);
     expect(await aborted).toEqual(shutdownAt(TIMEOUT));
   });
 });
 
 describe('finishCalls()', () => {
-  const finishCalls = (state: ApplicationState) => outcomeOf(engine.beginShutdown(TIMEOUT).finishCalls(state).finished);
+  const finishCalls = (state: ApplicationState) =>
+    outcomeOf(engine.shutdown.begin(TIMEOUT).finishCalls(state).finished);
 
   it('waits for the holds and tasks that are running, but not for later ones', async () => {
     void locks.withLock('early', () => elapse(190));
-    void engine.runTask('a task', () => elapse(290));
+    void engine.tasks.run('a task', () => elapse(290));
     await elapse(0);
     const finished = finishCalls('intact');
     await elapse(100);
@@ -227,7 +228,7 @@ describe('finishCalls()', () => {
     await elapse(90);
     await held.release();
     await elapse(10);
-    const { storeHold } = queuesOf(engine)[0]!.holds[0]!.lease;
+    const { storeHold } = engine.queues.all()[0]!.holds[0]!.lease;
     const release = storeHold.release.bind(storeHold);
     jest.spyOn(storeHold, 'release').mockImplementation((...args) => elapse(100).then(() => release(...args)));
     expect(await finished).toEqual({ at: 300 });
@@ -276,7 +277,7 @@ describe('close()', () => {
   it('reports the shutdown, not a loss, to a holder whose time is up between two polls', async () => {
     const aborted = abortOf(await locks.acquire('k'));
     const timeout = TIMEOUT + POLL / 2;
-    engine.beginShutdown(timeout);
+    engine.shutdown.begin(timeout);
     await elapse(POLL / 2);
     await engine.close(timeout);
     expect(await aborted).toEqual(shutdownAt(timeout));

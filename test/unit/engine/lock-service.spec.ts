@@ -10,7 +10,6 @@ import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { LockService, type Lock, type LockError } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { AsyncContext } from '../../../lib/utils/async-context.js';
-import { queuesOf } from '../../support/test-engine.js';
 import { elapse, until } from '../../support/time.js';
 import { afterBlocking, useVirtualTime } from '../../support/virtual-time.js';
 
@@ -204,7 +203,7 @@ describe('extend', () => {
     const abandon = store.abandon.bind(store);
     const outage = Date.now() + 300;
     store.abandon = (key, owner) => (Date.now() < outage ? Promise.reject(new Error('no reply')) : abandon(key, owner));
-    const acquired = queuesOf(engine)[0]?.holds[0]?.lease.storeHold;
+    const acquired = engine.queues.all()[0]?.holds[0]?.lease.storeHold;
     Object.assign(acquired!, { release: () => Promise.reject(new Error('no reply')) });
     expect(await lock.release()).toBe(false);
     await (await locks.acquire('k', { wait: 5_000 })).release();
@@ -489,7 +488,7 @@ it('refuses to list the keys of a store that cannot list them', async () => {
 it('retains no state after locking many keys', async () => {
   for (let i = 0; i < 600; i += 1) await locks.withLock(`k:${i}`, async () => undefined);
   await Promise.all(Array.from({ length: 150 }, (_, i) => locks.withLock(`k:${i % 50}`, () => elapse(0))));
-  expect(queuesOf(engine)).toHaveLength(0);
+  expect(engine.queues.all()).toHaveLength(0);
   // Would hang if a request still counted as in flight.
   await engine.close(0);
 });

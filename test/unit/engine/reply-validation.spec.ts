@@ -134,8 +134,8 @@ it('a malformed reply to inspect() or forceRelease() is not taken for the state 
     Object.assign(new MemoryStore(), { inspect: async () => null as never, forceRelease: async () => 1 as never }),
   );
   const backend = garbled.engine.backend('default', 'test');
-  await expect(garbled.engine.inspect(backend, 'k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-  await expect(garbled.engine.forceRelease(backend, 'k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  await expect(garbled.engine.admin.inspect(backend, 'k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  await expect(garbled.engine.admin.forceRelease(backend, 'k')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
   await garbled.close();
 });
 

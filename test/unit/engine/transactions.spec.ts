@@ -148,7 +148,7 @@ describe('a lock in a transaction', () => {
   it('delays the shutdown until the commit', async () => {
     const committed = transaction(100, () => work(0));
     await fleet.clock.advance(0);
-    const wait = locks.runtime.engine.beginShutdown(60_000).finishCalls('intact');
+    const wait = locks.runtime.engine.shutdown.begin(60_000).finishCalls('intact');
     expect(wait.pending().map(({ description }) => description)).toEqual(['the holder of "a"']);
     await fleet.clock.advance(100);
     await wait.finished;

@@ -66,3 +66,27 @@ export interface BodyCall<T> extends LockCall {
 export function limitOf({ mode }: Pick<KeyOptions, 'mode'>): number {
   return mode?.limit ?? 1;
 }
+
+/** Returns the request for one of the keys of a call. */
+export function requestFor(call: LockCall, key: string): LockRequest {
+  const { mode, renew, wait, maxHold, minHold, maxWaiters } = call.options;
+  const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
+  const { signal, endless, handlesContention, shouldRetry, currentWait } = call;
+  return {
+    key,
+    mode,
+    ttl: call.backend.ttlOf(call.options),
+    renew,
+    wait,
+    maxHold,
+    minHold,
+    maxWaiters,
+    handOff: true,
+    template,
+    signal,
+    endless,
+    handlesContention,
+    shouldRetry,
+    currentWait,
+  };
+}

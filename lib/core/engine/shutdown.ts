@@ -1,0 +1,86 @@
+import { keepAliveUntil } from '../../utils/clock.js';
+import { LockShutdownError } from '../errors/index.js';
+import { Backends } from './backend/backends.js';
+import { GracePeriod, type Activity } from './calls/grace-period.js';
+import { Tasks } from './calls/tasks.js';
+import { Claims } from './claims.js';
+import type { EngineContext } from './holding/engine-context.js';
+import type { Hold } from './holding/hold.js';
+import { KeyQueues } from './waiting/key-queues.js';
+
+/** The end of an engine: the announcement, the grace period, and the closing of its stores. */
+export class Shutdown {
+  readonly #announcement = new AbortController();
+  #gracePeriod: GracePeriod | undefined;
+  #isClosed = false;
+
+  constructor(
+    private readonly context: EngineContext,
+    private readonly backends: Backends,
+    private readonly queues: KeyQueues,
+    private readonly tasks: Tasks,
+    private readonly claims: Claims,
+  ) {}
+
+  /** Aborts when the application begins to shut down. Locks can still be acquired until the engine closes. */
+  get announced(): AbortSignal {
+    return this.#announcement.signal;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  throwIfClosed(key: string | undefined): void {
+    if (this.#isClosed) throw new LockShutdownError(key);
+  }
+
+  /** Tells leaders and candidates to stop. Idempotent. */
+  announce(): void {
+    this.#announcement.abort(new LockShutdownError());
+  }
+
+  /**
+   * Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same
+   * period.
+   */
+  begin(timeout: number): GracePeriod {
+    this.announce();
+    return (this.#gracePeriod ??= new GracePeriod(timeout, () => this.#activities()));
+  }
+
+  /**
+   * Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and
+   * closes the stores.
+   */
+  close(timeout: number): Promise<void> {
+    return keepAliveUntil(this.#close(timeout));
+  }
+
+  async #close(timeout: number): Promise<void> {
+    this.announce();
+    if (timeout > 0) await GracePeriod.idle([this.begin(timeout)]).finished;
+    this.#gracePeriod?.end();
+    this.#isClosed = true;
+    this.claims.close();
+    // Waiters first, so that a lock that an abort listener releases is not handed off to one.
+    for (const queue of this.queues.all()) queue.shutDown();
+    for (const hold of this.#allHolds()) hold.shutDown();
+    // A request in flight may still win its key, which must be released while the store is open.
+    await this.context.pending.idle();
+    for (const queue of this.queues.all()) queue.close();
+    await this.context.cleaner.close();
+    await Promise.allSettled(this.backends.all().map((backend) => backend.close()));
+  }
+
+  /** Jobs and holders come first, because the log of a long wait names only the first few. */
+  #activities(): Activity[] {
+    const waiters = this.queues.all().flatMap((queue) => queue.allWaiters);
+    return [...this.tasks.running, ...this.#allHolds(), ...waiters, ...this.context.releasing];
+  }
+
+  /** Returns the holds that are neither released nor lost. */
+  #allHolds(): Hold[] {
+    return this.queues.all().flatMap((queue) => queue.holds);
+  }
+}
