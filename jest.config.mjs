@@ -1,5 +1,6 @@
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { ENTRY_POINTS } from './scripts/entry-points.mjs';
-import { VARIANTS } from './scripts/test-variants.mjs';
 import { hasServer, serverUrl } from './tools/servers/binaries.mjs';
 
 const SERVERS = [
@@ -64,20 +65,28 @@ const project = (displayName, patterns, { ignore = [], servers = SERVERS, global
   testPathIgnorePatterns: ['/node_modules/', ...ignore, ...unavailable(servers)],
 });
 
+const withoutSlowTests = { globals: { SLOW_TESTS: 'none' } };
+
+/** The specs of level 1 that have slow tests: those of the stores with real leases, and those that import a mark. */
+function specsWithSlowTests() {
+  const cwd = join(import.meta.dirname, 'test');
+  const marked = globSync('{unit,simulation,e2e}/**/*.spec.ts', { cwd }).filter((spec) =>
+    readFileSync(join(cwd, spec), 'utf8').includes('/support/slow.js'),
+  );
+  return ['contract/!(every-store|memory)', ...marked.map((spec) => spec.replace(/\.spec\.ts$/, ''))];
+}
+
 /** @type {import('jest').Config} */
 export default {
   projects: [
     // Level 1: `npm test`.
-    project('unit', ['unit/**/*'], { servers: [] }),
-    project('simulation', ['simulation/**/*']),
-    project('e2e', ['e2e/**/*']),
-    project('contract', ['contract/*']),
+    project('unit', ['unit/**/*'], { ...withoutSlowTests, servers: [] }),
+    project('simulation', ['simulation/**/*'], withoutSlowTests),
+    project('e2e', ['e2e/**/*'], withoutSlowTests),
+    project('contract', ['contract/*'], withoutSlowTests),
 
     // Level 2: `.ci/run` adds these.
-    project(
-      'variants',
-      VARIANTS.flatMap(({ specs }) => specs),
-    ),
+    project('variants', specsWithSlowTests(), { globals: { SLOW_TESTS: 'only' } }),
     project('integration', ['integration/**/*']),
     project('faults', ['faults/**/*']),
     project('browser', ['browser/**/*']),

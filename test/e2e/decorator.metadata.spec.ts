@@ -26,6 +26,7 @@ import { DistributedLock, LockInterceptor, LockService } from '../../lib/index.j
 import { silent } from '../support/fakes/silent-logger.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 
 /** Admits requests that have the role required by the handler. */
 @Injectable()
@@ -118,7 +119,7 @@ describe.each([
   });
 });
 
-describe.each(platforms)('with every other decorator, on %s', (_, { adapter, open }) => {
+slowAfterFirst(describe, platforms)('with every other decorator, on %s', (_, { adapter, open }) => {
   let app: INestApplication;
   let url: string;
 

@@ -37,6 +37,7 @@ import {
 import { CurrentRequest } from '../../lib/nest/interceptors/current-request.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { freePort } from '../../tools/servers/ports.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { until } from '../support/time.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
@@ -280,7 +281,7 @@ const LOCKED = { statusCode: 423, message: 'Locked' };
 const LOCKED_MESSAGE = { status: 'error', code: 'LOCK_CONTENDED', message: 'Locked', retryAfter: 1 };
 const LOCKED_FIELD = { message: 'Locked', extensions: { status: 423, retryAfter: 1 } };
 
-describe.each(http1Platforms)('%s', (_name, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('%s', (_name, { adapter }) => {
   it.each(['pay', 'guarded', 'middleware', 'checkout'])('responds to /%s with 423', async (path) => {
     await start({ adapter: adapter() });
     expect(await overHttp(path)).toEqual([423, null, LOCKED]);

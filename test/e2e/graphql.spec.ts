@@ -19,6 +19,7 @@ import { Test } from '@nestjs/testing';
 import { GraphQLError } from 'graphql';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DistributedLock, LockContendedError, LockService, type LockModuleOptions } from '../../lib/index.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { until } from '../support/time.js';
 import { ErrorLog, Gauge, keysOf, lockModule } from '../support/nest/application.js';
 
@@ -88,7 +89,7 @@ class Orders {
   }
 }
 
-describe.each([
+slowAfterFirst(describe, [
   ['Express', () => new ExpressAdapter()],
   ['Fastify', () => new FastifyAdapter()],
 ])('GraphQL resolvers on %s', (_, adapter) => {

@@ -26,6 +26,7 @@ import { silent } from '../support/fakes/silent-logger.js';
 import { watchEvents } from '../support/idempotency-events.js';
 import { keysOf, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
 type Request = Readable & { file?(): Promise<{ file: Readable }> };
@@ -109,7 +110,7 @@ class Files {
   }
 }
 
-describe.each(platforms)('on %s', (name, { adapter }) => {
+slowAfterFirst(describe, platforms)('on %s', (name, { adapter }) => {
   const warn = jest.spyOn(Logger.prototype, 'warn');
   let app: INestApplication;
   let url: string;

@@ -16,6 +16,7 @@ import type { EventEmitter } from 'node:events';
 import { map, type Observable } from 'rxjs';
 import { DistributedLock, LockInterceptor, LockService, type LockModuleOptions } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { gatedStream, keysOf, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
@@ -138,7 +139,7 @@ class Orders {
 
 const LEFT = 'the client disconnected before the response was sent, held';
 
-describe.each(platforms)('a client that disconnects, on %s', (_, { adapter, open }) => {
+slowAfterFirst(describe, platforms)('a client that disconnects, on %s', (_, { adapter, open }) => {
   let app: INestApplication;
   let url: string;
   let keys: ReturnType<typeof keysOf>;

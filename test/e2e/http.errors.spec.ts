@@ -29,6 +29,7 @@ import {
   type LockModuleOptions,
 } from '../../lib/index.js';
 import { memoryStore } from '../../lib/stores/memory/index.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { nextTurn, until } from '../support/time.js';
 import { ErrorLog, keysOf, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
@@ -106,7 +107,7 @@ class Orders {
   }
 }
 
-describe.each(platforms)('errors on %s', (_, { adapter, open }) => {
+slowAfterFirst(describe, platforms)('errors on %s', (_, { adapter, open }) => {
   let app: INestApplication;
   let locks: LockService;
   let url: string;

@@ -7,6 +7,7 @@ import { defer, Observable, timer } from 'rxjs';
 import { DistributedLock, LockService, type ContendedCall, type Lock } from '../../lib/index.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { listen, platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 
 interface Reply {
   status(status: number): Reply;
@@ -136,7 +137,7 @@ class Reports {
   }
 }
 
-describe.each(platforms)('a contended route with @Res() on %s', (_, { adapter, open }) => {
+slowAfterFirst(describe, platforms)('a contended route with @Res() on %s', (_, { adapter, open }) => {
   const log = new ErrorLog();
   let app: INestApplication;
   let url: string;

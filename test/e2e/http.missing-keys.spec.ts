@@ -6,6 +6,7 @@ import { DistributedLock, lockKey } from '../../lib/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 
 interface Payment {
   readonly order: { readonly id: string };
@@ -74,7 +75,7 @@ class Shop {
 const UNUSABLE = [{}, { order: null }, { order: {} }, { order: { id: '' } }, { order: { id: { $ne: 1 } } }];
 const cleanUps = useCleanUps();
 
-describe.each(http1Platforms)('a request without a usable value for a key, on %s', (_, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('a request without a usable value for a key, on %s', (_, { adapter }) => {
   async function post(path: string, bodies: readonly object[]) {
     const log = new ErrorLog();
     const module = await Test.createTestingModule({

@@ -22,6 +22,7 @@ import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { manualClock, testLocks } from '../../lib/testing/index.js';
 import { ErrorLog, keysOf } from '../support/nest/application.js';
 import { http1Platforms, listen, watchDisconnects, type Platform } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
 const TTL = 10_000;
@@ -161,7 +162,7 @@ afterEach(async () => {
 const warningOf = (path: string) =>
   expect.stringMatching(new RegExp(`still holds "order:7", .* Orders\\.${path} .* timeout option.* Promise\\.race`));
 
-describe.each(http1Platforms)('on %s', (_, platform) => {
+slowAfterFirst(describe, http1Platforms)('on %s', (_, platform) => {
   describe.each(['locked', 'observable', 'idempotent', 'service', 'intercepted'])('the work of /%s', (path) => {
     it.each([
       ['a timeout', [timeout]],

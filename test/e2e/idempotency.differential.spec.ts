@@ -54,6 +54,7 @@ import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { watchEvents } from '../support/idempotency-events.js';
 import { http1Platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 
 interface Reply {
@@ -344,7 +345,7 @@ const PATHS = {
   nodeMulter: route([UseInterceptors(NodeFileInterceptor('file', { dest: uploadFolder })), idempotent()], paid),
 };
 
-describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('on %s', (platform, { adapter }) => {
   const records = memoryRecords();
   const apps: INestApplication[] = [];
 

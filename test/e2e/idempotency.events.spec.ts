@@ -21,6 +21,7 @@ import { failureOf } from '../support/failure.js';
 import { watchEvents } from '../support/idempotency-events.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -333,7 +334,7 @@ describe('the events of run() and of services', () => {
   });
 });
 
-describe.each(http1Platforms)('the events of routes on %s', (_, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('the events of routes on %s', (_, { adapter }) => {
   async function start(options: Partial<IdempotencyModuleOptions> = {}) {
     gate = new Gate();
     const started = await compile(options);

@@ -13,6 +13,7 @@ import { LockOptionsError } from '../../lib/index.js';
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { http1Platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { nextTurn } from '../support/time.js';
 
 const LARGE_TEXT = `${'x'.repeat(600_000)}€`;
@@ -94,7 +95,7 @@ class Payments {
   }
 }
 
-describe.each(http1Platforms)('on %s', (platform, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('on %s', (platform, { adapter }) => {
   let app: INestApplication;
   let warnings: string[];
 

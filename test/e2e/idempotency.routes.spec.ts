@@ -22,6 +22,7 @@ import { header, IdempotencyModule, Idempotent } from '../../lib/idempotency/ind
 import { memoryRecords } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn } from '../support/time.js';
 
 let runs = 0;
@@ -106,7 +107,7 @@ class Tenants {
   }
 }
 
-describe.each(http1Platforms)('on %s', (_, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('on %s', (_, { adapter }) => {
   let url: string;
   let close: () => Promise<void>;
 

@@ -30,6 +30,7 @@ import { DistributedLock, LockModule } from '../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { http1Platforms } from '../support/nest/platforms.js';
+import { slow } from '../support/slow.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -293,23 +294,25 @@ describe('IdempotencyService', () => {
     });
   });
 
-  it('writes the full record after an outage, whenever that ends', async () => {
-    // In the last quarter of lockTtl, the steps are short enough for some outages to end during a write.
-    for (let outage = 1; outage < 20_000; outage += outage < 15_000 ? Math.ceil(outage / 5) : 150) {
-      const records = memoryRecords();
-      const end = performance.now() + outage;
-      // A request takes a while, and fails if it was sent during the outage.
-      for (const method of ['complete', 'extend'] as const) {
-        const send = records[method].bind(records) as (...args: unknown[]) => Promise<boolean>;
-        records[method] = (...args: unknown[]) =>
-          elapse(200, performance.now() < end).then((fails) =>
-            fails ? Promise.reject(new Error('down')) : send(...args),
-          );
+  slow(() => {
+    it('writes the full record after an outage, whenever that ends', async () => {
+      // In the last quarter of lockTtl, the steps are short enough for some outages to end during a write.
+      for (let outage = 1; outage < 20_000; outage += outage < 15_000 ? Math.ceil(outage / 5) : 150) {
+        const records = memoryRecords();
+        const end = performance.now() + outage;
+        // A request takes a while, and fails if it was sent during the outage.
+        for (const method of ['complete', 'extend'] as const) {
+          const send = records[method].bind(records) as (...args: unknown[]) => Promise<boolean>;
+          records[method] = (...args: unknown[]) =>
+            elapse(200, performance.now() < end).then((fails) =>
+              fails ? Promise.reject(new Error('down')) : send(...args),
+            );
+        }
+        const idempotency = await service({ records });
+        await idempotency.run('k', () => 'first');
+        expect(await idempotency.run('k', () => 'again')).toBe('first');
       }
-      const idempotency = await service({ records });
-      await idempotency.run('k', () => 'first');
-      expect(await idempotency.run('k', () => 'again')).toBe('first');
-    }
+    });
   });
 
   it('escapes control characters of keys, errors and records in the log', async () => {

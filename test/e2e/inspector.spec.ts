@@ -36,6 +36,7 @@ import { acquisitionOf, type InspectorState, type LocksPage } from '../../lib/in
 import { memoryStore } from '../../lib/stores/memory/index.js';
 import { fakeLockService } from '../../lib/testing/index.js';
 import { http1Platforms } from '../support/nest/platforms.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { take } from '../support/stores/requests.js';
 import { elapse } from '../support/time.js';
 
@@ -78,7 +79,7 @@ class Shop {
   async importAll(): Promise<void> {}
 }
 
-describe.each(http1Platforms)('the inspector on %s', (platform, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('the inspector on %s', (platform, { adapter }) => {
   let app: INestApplication;
   let locks: LockService;
   let origin: string;

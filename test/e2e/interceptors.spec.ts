@@ -16,6 +16,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { catchError, map, of, race, retry, Subject, type Observable } from 'rxjs';
 import { DistributedLock, LockService } from '../../lib/index.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { slowAfterFirst } from '../support/slow.js';
 import { Gate, nextTurn, until } from '../support/time.js';
 import { lockModule } from '../support/nest/application.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
@@ -106,7 +107,7 @@ class Orders {
   }
 }
 
-describe.each(http1Platforms)('other interceptors on a locked handler, on %s', (_name, platform) => {
+slowAfterFirst(describe, http1Platforms)('other interceptors on a locked handler, on %s', (_name, platform) => {
   let app: INestApplication;
   let url: string;
   let locks: LockService;

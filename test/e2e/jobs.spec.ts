@@ -23,6 +23,7 @@ import { memoryRecords, memoryStore } from '../../lib/stores/memory/index.js';
 import { testLocks, withTestLocks } from '../../lib/testing/index.js';
 import { failureOf } from '../support/failure.js';
 import { silent } from '../support/fakes/silent-logger.js';
+import { slow } from '../support/slow.js';
 import { elapse } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -668,19 +669,21 @@ describe('LockService.runJob()', () => {
     expect(runs.filter((run) => run.startsWith('tenant'))).toEqual(['tenant:1', 'tenant:2', 'tenant:1', 'tenant:2']);
   });
 
-  it.each(['one CronJob', 'a CronJob each'])('searches for the tick once for 200 tenants with %s', async (form) => {
-    const app = await instance('a', []);
-    const started = eventsOf(app, 'jobStarted');
-    const create = () => CronJob.from({ cronTime: '7 * * * *', start: true, onTick: () => undefined });
-    const shared = create();
-    const jobs = Array.from({ length: 200 }, () => (form === 'one CronJob' ? shared : create()));
-    await advanceTo(START + 7 * MINUTE);
-    for (const job of [shared, ...jobs]) void job.stop();
+  slow(() => {
+    it.each(['one CronJob', 'a CronJob each'])('searches for the tick once for 200 tenants with %s', async (form) => {
+      const app = await instance('a', []);
+      const started = eventsOf(app, 'jobStarted');
+      const create = () => CronJob.from({ cronTime: '7 * * * *', start: true, onTick: () => undefined });
+      const shared = create();
+      const jobs = Array.from({ length: 200 }, () => (form === 'one CronJob' ? shared : create()));
+      await advanceTo(START + 7 * MINUTE);
+      for (const job of [shared, ...jobs]) void job.stop();
 
-    const search = jest.spyOn(CronTime.prototype, 'getNextDateFrom');
-    await Promise.all(jobs.map((tick, id) => app.get(LockService).runJob(`tenant:${id}`, { tick }, () => id)));
-    expect(started.map(({ scheduledAt }) => scheduledAt)).toEqual(Array(200).fill(START + 7 * MINUTE));
-    expect(search.mock.calls.length).toBeLessThan(10);
+      const search = jest.spyOn(CronTime.prototype, 'getNextDateFrom');
+      await Promise.all(jobs.map((tick, id) => app.get(LockService).runJob(`tenant:${id}`, { tick }, () => id)));
+      expect(started.map(({ scheduledAt }) => scheduledAt)).toEqual(Array(200).fill(START + 7 * MINUTE));
+      expect(search.mock.calls.length).toBeLessThan(10);
+    });
   });
 
   it('keeps apart the ticks of schedules that fire in the same second', async () => {

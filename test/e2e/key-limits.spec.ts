@@ -26,6 +26,7 @@ import { failureOf } from '../support/failure.js';
 import { ErrorLog, lockModule } from '../support/nest/application.js';
 import { http1Platforms, listen } from '../support/nest/platforms.js';
 import { collectGarbage } from '../support/garbage.js';
+import { slowAfterFirst } from '../support/slow.js';
 
 const MAX_LENGTH = 2_048;
 const MAX_KEYS = 1_000;
@@ -250,7 +251,7 @@ class Shop {
   }
 }
 
-describe.each(http1Platforms)('a route on %s', (_, { adapter }) => {
+slowAfterFirst(describe, http1Platforms)('a route on %s', (_, { adapter }) => {
   async function serve() {
     const log = new ErrorLog();
     const app = (await compile({ controllers: [Shop] }, log)).createNestApplication(adapter(), {
@@ -288,15 +289,18 @@ describe.each(http1Platforms)('a route on %s', (_, { adapter }) => {
     expect((await post(path, {})).status).toBe(201);
   });
 
-  it.each(['template', 'idempotent', 'scope'])('retains no memory of long keys at /%s', async (path) => {
-    const { post } = await serve();
-    async function heapAfter(requests: number): Promise<number> {
-      for (const index of keysOf(requests)) await post(path, { id: `${requests}${index}`.padEnd(100_000, '%') });
-      collectGarbage();
-      return process.memoryUsage().heapUsed;
-    }
-    // The first round also compiles the code. To keep the keys of the second takes 10 MB or more.
-    const warm = await heapAfter(20);
-    expect((await heapAfter(100)) - warm).toBeLessThan(5_000_000);
-  });
+  slowAfterFirst(it, [['template'], ['idempotent'], ['scope']])(
+    'retains no memory of long keys at /%s',
+    async (path) => {
+      const { post } = await serve();
+      async function heapAfter(requests: number): Promise<number> {
+        for (const index of keysOf(requests)) await post(path, { id: `${requests}${index}`.padEnd(100_000, '%') });
+        collectGarbage();
+        return process.memoryUsage().heapUsed;
+      }
+      // The first round also compiles the code. To keep the keys of the second takes 10 MB or more.
+      const warm = await heapAfter(20);
+      expect((await heapAfter(100)) - warm).toBeLessThan(5_000_000);
+    },
+  );
 });

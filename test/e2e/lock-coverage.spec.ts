@@ -45,6 +45,7 @@ import { memoryStore } from '../../lib/stores/memory/index.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { silent } from '../support/fakes/silent-logger.js';
 import { VirtualFleet } from '../support/fakes/virtual-fleet.js';
+import { slow } from '../support/slow.js';
 import { elapse, Gate, nextTurn, until } from '../support/time.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { Gauge, keysOf, lockModule, stack } from '../support/nest/application.js';
@@ -146,79 +147,81 @@ describe('a handler among interceptors', () => {
     }),
   });
 
-  it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
-    await fc.assert(
-      fc.property(setups, async (setup) => {
-        const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, override, deposits } = setup;
-        const account = new Account();
-        const all = [
-          ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
-          TRANSACTIONS[transaction]!,
-          ...inside.map((name) => OTHERS[name]!),
-        ].map((intercept): NestInterceptor => ({
-          intercept: (context, next) => intercept(next, () => account.commit(context.getArgByIndex(0))),
-        }));
-        const [first, second] = [Math.min(...cuts), Math.max(...cuts)];
-        const globals = all.slice(0, first);
-        const lock = DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' });
-        const interceptors = UseInterceptors(...all.slice(second));
-        const decorators = override ? [lock] : [lock, interceptors];
+  slow(() => {
+    it('never loses an update that a transaction interceptor commits, and leaves its key free', async () => {
+      await fc.assert(
+        fc.property(setups, async (setup) => {
+          const { transaction, outside, inside, cuts, isLockAbove, isFromFactory, shape, override, deposits } = setup;
+          const account = new Account();
+          const all = [
+            ...outside.map((name) => OTHERS[name] ?? TIMEOUT),
+            TRANSACTIONS[transaction]!,
+            ...inside.map((name) => OTHERS[name]!),
+          ].map((intercept): NestInterceptor => ({
+            intercept: (context, next) => intercept(next, () => account.commit(context.getArgByIndex(0))),
+          }));
+          const [first, second] = [Math.min(...cuts), Math.max(...cuts)];
+          const globals = all.slice(0, first);
+          const lock = DistributedLock('account', { returns: shape === 'observable' ? 'observable' : 'promise' });
+          const interceptors = UseInterceptors(...all.slice(second));
+          const decorators = override ? [lock] : [lock, interceptors];
 
-        class Locked {
-          @stack(...(isLockAbove ? decorators : decorators.toReversed()))
-          deposit(deposit: Deposit): unknown {
-            const query = () => account.deposit(deposit);
-            return SHAPES[shape](setup.isEager ? from(query()) : defer(query));
+          class Locked {
+            @stack(...(isLockAbove ? decorators : decorators.toReversed()))
+            deposit(deposit: Deposit): unknown {
+              const query = () => account.deposit(deposit);
+              return SHAPES[shape](setup.isEager ? from(query()) : defer(query));
+            }
           }
-        }
-        class Overriding extends Locked {
-          @interceptors
-          override deposit(deposit: Deposit): unknown {
-            const work = streamOf(super.deposit(deposit), shape, override!.awaits);
-            // If nested retries timed out too, they would queue hundreds of attempts.
-            const hasTimeout = override!.hasTimeout && !deposit.isRetry;
-            deposit.isRetry = true;
-            return SHAPES[override!.shape](hasTimeout ? work.pipe(timeout(20)) : work);
+          class Overriding extends Locked {
+            @interceptors
+            override deposit(deposit: Deposit): unknown {
+              const work = streamOf(super.deposit(deposit), shape, override!.awaits);
+              // If nested retries timed out too, they would queue hundreds of attempts.
+              const hasTimeout = override!.hasTimeout && !deposit.isRetry;
+              deposit.isRetry = true;
+              return SHAPES[override!.shape](hasTimeout ? work.pipe(timeout(20)) : work);
+            }
           }
-        }
-        const Accounts = override ? Overriding : Locked;
-        Reflect.decorate([Injectable(), UseInterceptors(...all.slice(first, second))], Accounts);
+          const Accounts = override ? Overriding : Locked;
+          Reflect.decorate([Injectable(), UseInterceptors(...all.slice(first, second))], Accounts);
 
-        const providers: Provider[] = [
-          isFromFactory ? { provide: Accounts, useFactory: () => elapse(1, new Accounts()) } : Accounts,
-          ...globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),
-        ];
-        const app = await Test.createTestingModule({ imports: [lockModule({ wait: '10s' })], providers })
-          .setLogger(silent)
-          .compile();
-        await app.init();
-        const accounts = app.get(Accounts);
-        const handler = app.get(ExternalContextCreator).create(accounts, accounts.deposit as never, 'deposit');
-        let contended = 0;
-        app.get(LockService).on('contended', () => (contended += 1));
+          const providers: Provider[] = [
+            isFromFactory ? { provide: Accounts, useFactory: () => elapse(1, new Accounts()) } : Accounts,
+            ...globals.map((useValue) => ({ provide: APP_INTERCEPTOR, useValue })),
+          ];
+          const app = await Test.createTestingModule({ imports: [lockModule({ wait: '10s' })], providers })
+            .setLogger(silent)
+            .compile();
+          await app.init();
+          const accounts = app.get(Accounts);
+          const handler = app.get(ExternalContextCreator).create(accounts, accounts.deposit as never, 'deposit');
+          let contended = 0;
+          app.get(LockService).on('contended', () => (contended += 1));
 
-        const results = await Promise.allSettled(
-          deposits.map(({ at, ...deposit }) => elapse(at).then(() => handler(deposit))),
-        );
-        await elapse(30_000);
-        expect({ balance: account.balance, contended, isFree: await keysOf(app).free('account') }).toEqual({
-          balance: account.commits,
-          contended: 0,
-          isFree: true,
-        });
-        // A query that outlasts its lock loses an update too, if it commits by itself.
-        expect(account.queries.most).toBe(1);
-        if (!outside.includes('timeout') && !override?.hasTimeout) {
-          // An operator does not see the rejection of an emitted promise.
-          const canRetry = [...(transaction === 'emitted' ? [] : outside), ...inside].includes('retry');
-          expect(results.map(({ status }) => status === 'fulfilled')).toEqual(
-            deposits.map(({ failures }) => canRetry || failures === 0),
+          const results = await Promise.allSettled(
+            deposits.map(({ at, ...deposit }) => elapse(at).then(() => handler(deposit))),
           );
-        }
-        await app.close();
-      }),
-      { seed: 1, numRuns: 400 },
-    );
+          await elapse(30_000);
+          expect({ balance: account.balance, contended, isFree: await keysOf(app).free('account') }).toEqual({
+            balance: account.commits,
+            contended: 0,
+            isFree: true,
+          });
+          // A query that outlasts its lock loses an update too, if it commits by itself.
+          expect(account.queries.most).toBe(1);
+          if (!outside.includes('timeout') && !override?.hasTimeout) {
+            // An operator does not see the rejection of an emitted promise.
+            const canRetry = [...(transaction === 'emitted' ? [] : outside), ...inside].includes('retry');
+            expect(results.map(({ status }) => status === 'fulfilled')).toEqual(
+              deposits.map(({ failures }) => canRetry || failures === 0),
+            );
+          }
+          await app.close();
+        }),
+        { seed: 1, numRuns: 400 },
+      );
+    });
   });
 
   it.each<[string, (fleet: VirtualFleet, locks: LockService) => unknown]>([

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { expectSeedsToPass, simulate } from '../support/simulate.js';
+import { slow, slowAfterFirst } from '../support/slow.js';
 
 function histories(...args: string[]): string[] {
   const { stdout } = simulate('--history', ...args);
@@ -8,7 +9,7 @@ function histories(...args: string[]): string[] {
 
 describe('the simulation', () => {
   // test/integration/simulation runs five times as many.
-  it.each([
+  slowAfterFirst(it, [
     ['locks', 160],
     ['leaders', 40],
     ['jobs', 80],
@@ -21,13 +22,15 @@ describe('the simulation', () => {
     expectSeedsToPass(workload, seeds);
   });
 
-  it('replays a seed exactly, whichever seeds ran before it', () => {
-    const original = histories('--seed', '1', '--seeds', '60');
-    const replayed = histories('--seed', '21', '--seeds', '40');
+  slow(() => {
+    it('replays a seed exactly, whichever seeds ran before it', () => {
+      const original = histories('--seed', '1', '--seeds', '60');
+      const replayed = histories('--seed', '21', '--seeds', '40');
 
-    expect(replayed).toHaveLength(40);
-    expect(replayed.join()).toContain('timeout of');
-    expect(replayed).toEqual(original.slice(20));
+      expect(replayed).toHaveLength(40);
+      expect(replayed.join()).toContain('timeout of');
+      expect(replayed).toEqual(original.slice(20));
+    });
   });
 
   it('rejects a number of seeds that would test nothing', () => {

@@ -1,5 +1,4 @@
 import { TestEnvironment } from 'jest-environment-node';
-import { VARIANTS } from '../../scripts/test-variants.mjs';
 
 // npm exports this setting of .npmrc. The package tests must resolve peer dependencies as a user's npm does.
 delete process.env.npm_config_legacy_peer_deps;
@@ -17,11 +16,11 @@ const CLOCK_STEP_MS = 10;
 /** Changes only if the system clock is stepped. A spec's fake timers do not reach this module. */
 const clockOffset = () => Date.now() - performance.now();
 
-/** Removes the tests of a group that `keep` refuses, so that they are not reported as skipped. */
-function prune(group, keep, titles = []) {
+/** Keeps only the tests that `slow.ts` has marked, or only the others. Those that go are not reported as skipped. */
+function prune(group, keepsSlow, isSlow = false) {
   group.children = group.children.filter((child) => {
-    if (child.type === 'test') return keep([...titles, child.name].join(' › '));
-    prune(child, keep, [...titles, child.name]);
+    if (child.type === 'test') return isSlow === keepsSlow;
+    prune(child, keepsSlow, isSlow || child.name === '[slow]');
     return child.children.length > 0;
   });
 }
@@ -34,15 +33,6 @@ export default class Environment extends TestEnvironment {
   /** The servers whose log has been shown. Later failures of a spec are usually caused by the first. */
   #shown = new WeakSet();
   #clockOffsetAtStart = 0;
-  #belongsToProject;
-
-  constructor(config, context) {
-    super(config, context);
-    const isOwn = (spec) => context.testPath.endsWith(`/test/${spec}.spec.ts`);
-    const patterns = VARIANTS.filter(({ specs }) => specs.some(isOwn)).flatMap(({ titles }) => titles);
-    const runsVariants = config.projectConfig.displayName.name === 'variants';
-    this.#belongsToProject = (title) => patterns.some((pattern) => pattern.test(title)) === runsVariants;
-  }
 
   /** Registered by ServerProcess. */
   get #servers() {
@@ -57,7 +47,8 @@ export default class Environment extends TestEnvironment {
   }
 
   handleTestEvent({ name, test }, { rootDescribeBlock }) {
-    if (name === 'run_start') prune(rootDescribeBlock, this.#belongsToProject);
+    const { SLOW_TESTS } = this.global;
+    if (name === 'run_start' && SLOW_TESTS) prune(rootDescribeBlock, SLOW_TESTS === 'only');
     if (name === 'test_start') this.#clockOffsetAtStart = clockOffset();
     if (name !== 'test_fn_failure') return;
     this.#reportClockStep(test);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { isApplicable } from './conformance-options.js';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 
 const HOLDS = 8;
 
@@ -8,7 +8,7 @@ const HOLDS = 8;
 export function clientSettings(suite: ConformanceSuite): void {
   const settings = suite.options.clientSettings;
   if (!isApplicable(settings)) return;
-  suite.stores('settings of the client', ({ test }) => {
+  suite.stores(slow('settings of the client'), ({ test }) => {
     for (const [name, create] of Object.entries(settings)) {
       test(`${name}: results are the same as with the default settings`, async (context, key, plain) => {
         const shaped = context.adopt(await create(context.commandTimeout, (undo) => context.onEnd(undo)));

@@ -35,6 +35,18 @@ interface GroupOf<Client> {
   ) => void;
 }
 
+/** A runner that can treat the slow groups differently, as that of this repository does. */
+interface SuiteRunner extends ConformanceRunner {
+  describeSlow?(name: string, body: () => void): unknown;
+}
+
+type GroupName = string | { readonly slow: string };
+
+/** Marks a group that waits for timeouts or leases in real time. */
+export function slow(name: string): GroupName {
+  return { slow: name };
+}
+
 const TEST_TIMEOUT_MS = 90_000;
 // Shorter than the runner's timeout, so that a test that hangs still ends its faults and closes its stores.
 const BODY_TIMEOUT_MS = 60_000;
@@ -46,7 +58,7 @@ export class ConformanceSuite {
 
   constructor(
     readonly options: StoreConformance,
-    private readonly runner: ConformanceRunner,
+    private readonly runner: SuiteRunner,
   ) {}
 
   get guarantees(): StoreGuarantees {
@@ -67,23 +79,23 @@ export class ConformanceSuite {
     return this.options.transfers ?? this.guarantees.expiry === 'lease';
   }
 
-  group(name: string, body: () => void): void {
+  group(name: GroupName, body: () => void): void {
     const outer = this.#tests;
     const tests: (() => void)[] = [];
     this.#tests = tests;
     body();
     this.#tests = outer;
     // Some runners treat an empty group as an error.
-    if (tests.length > 0) this.#define(() => this.runner.describe(name, () => tests.forEach((test) => test())));
+    if (tests.length > 0) this.#define(() => this.#describe(name, () => tests.forEach((test) => test())));
   }
 
   /** Defines a group whose tests call stores directly. */
-  stores(name: string, body: (group: GroupOf<LockStore>) => void): void {
+  stores(name: GroupName, body: (group: GroupOf<LockStore>) => void): void {
     this.#groupOf(name, (context, count) => context.stores(count), body);
   }
 
   /** Defines a group whose tests use stores through the engine. */
-  processes(name: string, body: (group: GroupOf<EngineProcess>) => void): void {
+  processes(name: GroupName, body: (group: GroupOf<EngineProcess>) => void): void {
     this.#groupOf(name, (context, count) => context.processes(count), body);
   }
 
@@ -101,7 +113,7 @@ export class ConformanceSuite {
   }
 
   #groupOf<Client>(
-    name: string,
+    name: GroupName,
     clients: (context: ConformanceContext, count: number) => Promise<Client[]>,
     body: (group: GroupOf<Client>) => void,
   ): void {
@@ -127,6 +139,12 @@ export class ConformanceSuite {
       this.test(name, run, true);
     };
     this.group(name, () => body({ test, faultTest }));
+  }
+
+  #describe(name: GroupName, body: () => void): unknown {
+    const { runner } = this;
+    if (typeof name === 'string') return runner.describe(name, body);
+    return runner.describeSlow ? runner.describeSlow(name.slow, body) : runner.describe(name.slow, body);
   }
 
   #define(definition: () => unknown): void {

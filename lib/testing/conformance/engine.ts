@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { rejection, succeeds } from './assertions.js';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 import { OUTAGES } from './outages.js';
 
 /** Behaviour that depends on both the engine and the store. The engine's own logic is tested in virtual time. */
@@ -51,7 +51,7 @@ export function engine(suite: ConformanceSuite): void {
     });
   });
 
-  suite.processes('holds through the engine', ({ test }) => {
+  suite.processes(slow('holds through the engine'), ({ test }) => {
     test('a hold outlasts its ttl, and so does the wait behind it', async (context, key, a, b, c) => {
       const ttl = context.shortTtl;
       const first = await a.acquire(key, { ttl });
@@ -170,7 +170,7 @@ export function engine(suite: ConformanceSuite): void {
     });
   });
 
-  suite.processes('outages through the engine', ({ faultTest }) => {
+  suite.processes(slow('outages through the engine'), ({ faultTest }) => {
     for (const [fault, name] of OUTAGES) {
       // The cases share one outage, because each has to wait for a timeout.
       faultTest(fault, `${name} is an outage to every caller, and all recover`, async (context, cause, key) => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { EXCLUSIVE, modeOf, SHARED, type LockMode, type StoreHold } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { assertHolder } from './assertions.js';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 
 /**
  * Tests the shared and permit modes, if the store supports them. {@link LockMode} defines which modes are compatible.
@@ -128,7 +128,7 @@ function shared(suite: ConformanceSuite): void {
 }
 
 function sharedLeases(suite: ConformanceSuite): void {
-  suite.stores('shared leases', ({ test }) => {
+  suite.stores(slow('shared leases'), ({ test }) => {
     test('many concurrent shared requests all acquire, renew and release the key', async (context, key, a, b) => {
       const ttl = context.longTtl;
       const callers = Array.from({ length: 40 }, (_, index) => (index % 2 === 0 ? a : b));
@@ -170,7 +170,7 @@ function sharedLeases(suite: ConformanceSuite): void {
 
 function independentLeases(suite: ConformanceSuite): void {
   const modes = suite.modes.filter(({ limit }) => limit > 1);
-  suite.stores('leases of several holders', ({ test }) => {
+  suite.stores(slow('leases of several holders'), ({ test }) => {
     test('a short lease of a shared lock or permit does not end those of other holders', async (context, _key, a, b) => {
       const ttl = context.ms(1_500);
       const kept = new Map<string, StoreHold>();

@@ -3,7 +3,7 @@ import { LockErrorCode } from '../../core/errors/index.js';
 import { assertHolder, rejection, succeeds } from './assertions.js';
 import type { ConformanceContext } from './conformance-context.js';
 import { isApplicable, type ConformanceHooks } from './conformance-options.js';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 
 /** Not scaled, because no lease is involved: the test only waits for a refused connection. */
 const WAIT_MS = 2_000;
@@ -15,7 +15,7 @@ export const OUTAGES = [
 ] as const satisfies readonly (readonly [keyof ConformanceHooks, string])[];
 
 export function outages(suite: ConformanceSuite): void {
-  suite.stores('outages', ({ faultTest }) => {
+  suite.stores(slow('outages'), ({ faultTest }) => {
     for (const [fault, name] of OUTAGES) {
       faultTest(fault, `${name}: every call settles, and the store recovers`, async (context, cause, key, store) => {
         const hold = await context.take(store, key);
@@ -57,7 +57,7 @@ export function outages(suite: ConformanceSuite): void {
     );
   });
 
-  suite.stores('unknown outcomes', ({ faultTest }) => {
+  suite.stores(slow('unknown outcomes'), ({ faultTest }) => {
     faultTest(
       'dropReplies',
       'a request without a reply fails, and its owner can retry or abandon the key',
@@ -112,7 +112,7 @@ export function outages(suite: ConformanceSuite): void {
 
   const create = suite.options.createRefused;
   if (!isApplicable(create)) return;
-  suite.processes('refused connections', ({ test }) => {
+  suite.processes(slow('refused connections'), ({ test }) => {
     test('are reported as the cause when the wait times out', async (context) => {
       const process = await context.process({ store: await create(), open: false });
       for (const wait of [WAIT_MS, 0]) {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 
 /** Tests `transfer()`, on which `detach()` and `resume()` rely. */
 export function transfers(suite: ConformanceSuite): void {
   if (!suite.transfers) return;
-  suite.stores('transfers', ({ test }) => {
+  suite.stores(slow('transfers'), ({ test }) => {
     test('the new owner gets a lease, and the old owner loses the key', async (context, key, a, b) => {
       const old = await context.take(a, key);
       const hold = await context.transfer(b, old);

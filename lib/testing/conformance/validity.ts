@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { holdersOf, leaseDeadline, type LockMode, type LockStore, type StoreHold } from '../../core/contract/index.js';
 import type { ConformanceContext } from './conformance-context.js';
-import type { ConformanceSuite } from './conformance-suite.js';
+import { slow, type ConformanceSuite } from './conformance-suite.js';
 
 /** Prepares a new key, and returns the call with which a holder receives a lease of it. */
 type Grant = (context: ConformanceContext, store: LockStore) => Promise<(ttl: number) => Promise<StoreHold>>;
@@ -14,7 +14,7 @@ const PAUSE_MS = 20;
 /** Tests `validUntil`, by which a holder knows that its lease has ended before the store grants the key again. */
 export function validity(suite: ConformanceSuite): void {
   if (suite.guarantees.expiry !== 'lease') return;
-  suite.stores('validUntil', ({ test, faultTest }) => {
+  suite.stores(slow('validUntil'), ({ test, faultTest }) => {
     for (const mode of suite.modes) {
       const grants = grantsOf(mode, suite.transfers);
 

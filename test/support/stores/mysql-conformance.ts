@@ -6,6 +6,7 @@ import { MysqlBackend } from './mysql-backend.js';
 import { mysqlSettings } from './mysql-settings.js';
 import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
+import { markingSlowGroups } from '../slow.js';
 
 const GUARANTEES: StoreConformance['guarantees'] = {
   ownership: true,
@@ -35,17 +36,21 @@ export async function mysqlConformance(hosted?: HostedServer<MysqlBackend>): Pro
 
   const hooks = backend.hooks(table);
 
-  storeConformance(`mysql${hosted ? ', restricted' : ''}`, {
-    groups: hosted ? 'store' : 'all',
-    createStore: (timeout) => mysqlStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
-    clientSettings: hosted
-      ? 'not applicable: parsing does not depend on privileges'
-      : mysqlSettings(backend.url, (pool, timeout) => mysqlStore({ ...options(timeout), pool })),
-    guarantees: GUARANTEES,
-    modes: ['exclusive', 'shared', 'permits'],
-    createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app` }),
-    hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--table', table) : hooks,
-  });
+  storeConformance(
+    `mysql${hosted ? ', restricted' : ''}`,
+    {
+      groups: hosted ? 'store' : 'all',
+      createStore: (timeout) => mysqlStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
+      clientSettings: hosted
+        ? 'not applicable: parsing does not depend on privileges'
+        : mysqlSettings(backend.url, (pool, timeout) => mysqlStore({ ...options(timeout), pool })),
+      guarantees: GUARANTEES,
+      modes: ['exclusive', 'shared', 'permits'],
+      createRefused: () => mysqlStore({ connection: `mysql://${REFUSED.host}:${REFUSED.port}/app` }),
+      hooks: hosted ? await migratedHooks(hosted, hooks, 'mysql', '--table', table) : hooks,
+    },
+    markingSlowGroups,
+  );
 }
 
 /** Defines the outage tests of the store over a Unix socket, on a new server. */

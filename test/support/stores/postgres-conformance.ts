@@ -7,6 +7,7 @@ import { pgSettings } from './pg-settings.js';
 import { PostgresBackend } from './postgres-backend.js';
 import { REFUSED } from './refused.js';
 import { socketOutages } from './socket-outages.js';
+import { markingSlowGroups } from '../slow.js';
 
 const GUARANTEES: StoreConformance['guarantees'] = {
   ownership: true,
@@ -37,17 +38,21 @@ export async function postgresConformance(hosted?: HostedServer<PostgresBackend>
 
   const hooks = backend.hooks(table);
 
-  storeConformance(`postgres${hosted ? ', restricted' : ''}`, {
-    groups: hosted ? 'store' : 'all',
-    createStore: (timeout) => postgresStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
-    clientSettings: hosted
-      ? 'not applicable: parsing does not depend on privileges'
-      : pgSettings(backend.url, (pool, timeout) => postgresStore({ ...options(timeout), pool })),
-    guarantees: GUARANTEES,
-    modes: ['exclusive', 'shared', 'permits'],
-    createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app` }),
-    hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--table', table) : hooks,
-  });
+  storeConformance(
+    `postgres${hosted ? ', restricted' : ''}`,
+    {
+      groups: hosted ? 'store' : 'all',
+      createStore: (timeout) => postgresStore({ ...options(timeout), connection: hosted?.urlOf('app') ?? backend.url }),
+      clientSettings: hosted
+        ? 'not applicable: parsing does not depend on privileges'
+        : pgSettings(backend.url, (pool, timeout) => postgresStore({ ...options(timeout), pool })),
+      guarantees: GUARANTEES,
+      modes: ['exclusive', 'shared', 'permits'],
+      createRefused: () => postgresStore({ connection: `postgres://${REFUSED.host}:${REFUSED.port}/app` }),
+      hooks: hosted ? await migratedHooks(hosted, hooks, 'postgres', '--table', table) : hooks,
+    },
+    markingSlowGroups,
+  );
 }
 
 /** Defines the outage tests of the store over a Unix socket, on a new server. */

@@ -1,6 +1,7 @@
 import { afterAll } from '@jest/globals';
 import { sqliteStore, type SqliteDriver, type SqliteStoreOptions } from '../../../lib/stores/sql/sqlite/index.js';
-import { storeConformance, type ConformanceRunner } from '../../../lib/testing/index.js';
+import { storeConformance } from '../../../lib/testing/index.js';
+import { markingSlowGroups } from '../slow.js';
 import { SqliteBackend } from './sqlite-backend.js';
 
 interface Variant {
@@ -12,11 +13,7 @@ interface Variant {
 }
 
 /** Defines the conformance tests of one driver, on a new file. */
-export function sqliteConformance(
-  name: string,
-  { driver, option = driver, settings }: Variant,
-  runner?: ConformanceRunner,
-): void {
+export function sqliteConformance(name: string, { driver, option = driver, settings }: Variant): void {
   const backend = new SqliteBackend(driver);
   afterAll(() => backend.stop());
 
@@ -43,6 +40,6 @@ export function sqliteConformance(
       createRefused: 'not applicable: it is a file',
       hooks: backend.hooks(),
     },
-    runner,
+    markingSlowGroups,
   );
 }

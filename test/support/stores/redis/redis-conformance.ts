@@ -7,6 +7,7 @@ import { clientFamily, type TestClient } from './redis-clients.js';
 import { redisSettings } from './redis-settings.js';
 import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
 import { REDIS_GUARANTEES } from './redis-guarantees.js';
+import { markingSlowGroups } from '../../slow.js';
 
 interface Variant {
   readonly family: string;
@@ -32,18 +33,22 @@ export function redisConformance(backend: RedisBackend, { family, keyPrefix, gro
     });
   }
 
-  storeConformance(`redis with ${family}`, {
-    groups,
-    createStore,
-    clientSettings: Object.fromEntries(
-      Object.entries(redisSettings(family)).map(([setting, options]) => [
-        setting,
-        (timeout) => createStore(timeout, options),
-      ]),
-    ),
-    createRefused: () => createStore(REFUSED_TIMEOUT_MS, {}, `redis://127.0.0.1:${REFUSED.port}`),
-    modes: ['exclusive', 'shared', 'permits'],
-    guarantees: REDIS_GUARANTEES,
-    hooks: backend.hooks(),
-  });
+  storeConformance(
+    `redis with ${family}`,
+    {
+      groups,
+      createStore,
+      clientSettings: Object.fromEntries(
+        Object.entries(redisSettings(family)).map(([setting, options]) => [
+          setting,
+          (timeout) => createStore(timeout, options),
+        ]),
+      ),
+      createRefused: () => createStore(REFUSED_TIMEOUT_MS, {}, `redis://127.0.0.1:${REFUSED.port}`),
+      modes: ['exclusive', 'shared', 'permits'],
+      guarantees: REDIS_GUARANTEES,
+      hooks: backend.hooks(),
+    },
+    markingSlowGroups,
+  );
 }

@@ -6,6 +6,7 @@ import { clientFamily, type TestClient } from './redis-clients.js';
 import { redisSettings } from './redis-settings.js';
 import { RedlockBackend } from './redlock-backend.js';
 import { REFUSED, REFUSED_TIMEOUT_MS } from '../refused.js';
+import { markingSlowGroups } from '../../slow.js';
 
 interface Variant {
   readonly nodes: number;
@@ -35,26 +36,30 @@ export async function redlockConformance({ nodes, families, prefix, groups }: Va
     return redlockStore({ clients: connected.map(({ client }) => client), prefix, nodeTimeout: timeout });
   }
 
-  storeConformance('redlock', {
-    groups,
-    lists: false,
-    createStore,
-    clientSettings: { 'all that change a reply': (timeout) => createStore(timeout, true) },
-    createRefused: () =>
-      createStore(
-        REFUSED_TIMEOUT_MS,
-        false,
-        backend.urls.map((_url, node) => `redis://127.0.0.1:${REFUSED.port + node}`),
-      ),
-    guarantees: {
-      ownership: true,
-      fencing: 'none',
-      survivesFailover: false,
-      fifo: false,
-      reach: 'network',
-      expiry: 'lease',
-      wakeUp: 'push',
+  storeConformance(
+    'redlock',
+    {
+      groups,
+      lists: false,
+      createStore,
+      clientSettings: { 'all that change a reply': (timeout) => createStore(timeout, true) },
+      createRefused: () =>
+        createStore(
+          REFUSED_TIMEOUT_MS,
+          false,
+          backend.urls.map((_url, node) => `redis://127.0.0.1:${REFUSED.port + node}`),
+        ),
+      guarantees: {
+        ownership: true,
+        fencing: 'none',
+        survivesFailover: false,
+        fifo: false,
+        reach: 'network',
+        expiry: 'lease',
+        wakeUp: 'push',
+      },
+      hooks: backend.hooks(),
     },
-    hooks: backend.hooks(),
-  });
+    markingSlowGroups,
+  );
 }
