@@ -147,7 +147,7 @@ it('compiles and passes the examples of the testing guide', async () => {
   const [first] = examples('ts').filter(({ file }) => file === 'docs/guides/testing.md');
   const [ownFile, others] = ['src/first.spec.ts', 'src/others.spec.ts'];
   writeFileSync(sandbox.path('shop', ownFile), first!.code);
-  cpSync('test/e2e/testing.spec.ts', sandbox.path('shop', others));
+  cpSync('test/e2e/testing/testing.spec.ts', sandbox.path('shop', others));
   edit(others, /import .* from '@jest\/globals';/, () => '');
   edit(others, /import \{ silent \} .*/, () => 'const silent = { log() {}, warn() {}, error() {} };');
   edit(others, /it\('matches the examples[^]*/, () => '');

@@ -61,7 +61,7 @@ const wholeFiles = all
   // It needs the globals of a test runner. test/package/scaffold.redis.spec.ts compiles it.
   .filter(({ file }) => file !== 'docs/guides/testing.md');
 
-// Those before it are in a test that runs them: test/e2e/testing.spec.ts.
+// Those before it are in a test that runs them: test/e2e/testing/testing.spec.ts.
 const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
 const parts = all
   .filter((example) => !wholeFiles.includes(example))
