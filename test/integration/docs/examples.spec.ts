@@ -47,7 +47,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/zh/mysql.md': 'the same',
   'docs/guides/production.md': 'it listens on a fixed port; postgres.redis.running-system.spec.ts runs its procedures',
   'docs/zh/production.md': 'the same',
-  'sslmode=verify-full': 'test/integration/stores/postgres.tables.spec.ts',
+  'sslmode=verify-full': 'test/integration/stores/postgres/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
   '// src/': 'test/package/scaffold.redis.spec.ts',
   pLimit: 'test/integration/docs/shared-queues.spec.ts',

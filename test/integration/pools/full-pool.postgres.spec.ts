@@ -12,7 +12,7 @@ import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { take } from '../../support/stores/requests.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { TestEngine } from '../../support/test-engine.js';
-import { HOUR } from '../stores/sql-fixture.js';
+import { HOUR } from '../stores/sql/sql-fixture.js';
 import { excludes, openStores } from './excludes.js';
 
 const POOL_SIZE = 10;

@@ -2,7 +2,7 @@
 import { expect, it } from '@jest/globals';
 import type { LockStore, StoreHold } from '../../../lib/core/contract/index.js';
 import { request, take } from '../../support/stores/requests.js';
-import { HOUR } from './sql-fixture.js';
+import { HOUR } from './sql/sql-fixture.js';
 
 interface Fixture {
   /** Opens a store whose requests do not time out, so that a call that waits for a blocked key hangs the test. */

@@ -21,7 +21,7 @@ import type { TestServer } from '../../../tools/servers/test-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { keepAlivesTo } from '../../support/keep-alives.js';
 import { until } from '../../support/time.js';
-import { locks, records, startAndUse, type Feature } from './sql-features.js';
+import { locks, records, startAndUse, type Feature } from './sql/sql-features.js';
 
 const patient = { commandTimeout: '10s', connectTimeout: '10s' } as const;
 

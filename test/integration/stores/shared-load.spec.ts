@@ -43,7 +43,7 @@ import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import type { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { ZookeeperBackend } from '../../support/stores/zookeeper-backend.js';
 import { until } from '../../support/time.js';
-import { HOUR } from './sql-fixture.js';
+import { HOUR } from './sql/sql-fixture.js';
 
 const PROCESSES = 3;
 /** The entries that the processes may have in the queue of one key, for one mode. */

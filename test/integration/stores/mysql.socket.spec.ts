@@ -1,3 +1,0 @@
-import { mysqlSocketOutages } from '../../support/stores/mysql-conformance.js';
-
-await mysqlSocketOutages();

@@ -1,0 +1,3 @@
+import { mysqlSocketOutages } from '../../../support/stores/mysql-conformance.js';
+
+await mysqlSocketOutages();

@@ -1,3 +1,0 @@
-import { postgresSocketOutages } from '../../support/stores/postgres-conformance.js';
-
-await postgresSocketOutages();

@@ -1,0 +1,3 @@
+import { postgresSocketOutages } from '../../../support/stores/postgres-conformance.js';
+
+await postgresSocketOutages();

@@ -1,0 +1,160 @@
+// Servers that can lose locks or records, outside of development and tests.
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import type { LockStore, RecordStore } from '../../../../lib/core/contract/index.js';
+import { redlockStore } from '../../../../lib/stores/redis/redlock/index.js';
+import { redisRecords, redisStore } from '../../../../lib/stores/redis/store/index.js';
+import { findRedis6, hasServer } from '../../../../tools/servers/binaries.mjs';
+import { RedisCluster } from '../../../../tools/servers/redis/redis-cluster.js';
+import { ask } from '../../../../tools/servers/redis/redis-sentinel-ask.js';
+import { RedisServer } from '../../../../tools/servers/redis/redis-server.js';
+import { TcpProxy } from '../../../../tools/servers/tcp-proxy.js';
+import { serverStarter, storeOpener, useCleanUps } from '../../../support/clean-ups.js';
+import { inProduction } from '../../../support/stores/in-production.js';
+import { clientFamilies } from '../../../support/stores/redis/redis-clients.js';
+import { clusterClients } from '../../../support/stores/redis/redis-cluster-clients.js';
+import { NEVER, newOwner, take } from '../../../support/stores/requests.js';
+import { until } from '../../../support/time.js';
+
+const cleanUps = useCleanUps();
+const [started, opened] = [serverStarter(cleanUps), storeOpener(cleanUps)];
+beforeEach(() => inProduction(cleanUps));
+
+const EVICTING = ['--maxmemory', '100mb', '--maxmemory-policy', 'volatile-lru'];
+// Nothing listens on this port.
+const WRITABLE_REPLICA = ['--replicaof', '127.0.0.1', '1', '--replica-read-only', 'no'];
+const WITHOUT_INFO = ['--user', 'default', 'on', 'nopass', '~*', '&*', '+@all', '-@dangerous'];
+const commandTimeout = '10s';
+const nodeTimeout = '10s';
+
+const start = (...args: string[]) => started(RedisServer.start({ args }));
+
+async function warningsOf(store: LockStore | RecordStore): Promise<string[]> {
+  const warnings: string[] = [];
+  store.onWarning = (warning) => warnings.push(warning);
+  await opened(store);
+  return [...warnings, ...('warnings' in store ? (store.warnings ?? []) : [])];
+}
+
+describe.each<[string, (url: string, allowDataLoss?: boolean) => Promise<LockStore | RecordStore>]>([
+  ['redisStore', async (url, allowDataLoss) => redisStore({ url, allowDataLoss, commandTimeout })],
+  ['redisRecords', async (url, allowDataLoss) => redisRecords({ url, allowDataLoss, commandTimeout })],
+  [
+    'redlockStore',
+    async (url, allowDataLoss) =>
+      redlockStore({ urls: [url, (await start()).url, (await start()).url], allowDataLoss, nodeTimeout }),
+  ],
+])('%s', (name, create) => {
+  it('opens on a server that evicts only in development, or with allowDataLoss', async () => {
+    const { url } = await start(...EVICTING, '--appendonly', 'yes');
+    await expect(opened(await create(url))).rejects.toMatchObject({
+      code: 'LOCK_OPTIONS',
+      message: expect.stringMatching(`maxmemory-policy volatile-lru.* allowDataLoss: true to ${name}\\(\\)`),
+    });
+    expect(await warningsOf(await create(url, true))).toEqual([]);
+    process.env['NODE_ENV'] = 'development';
+    expect(await warningsOf(await create(url))).toEqual([expect.stringContaining('volatile-lru')]);
+  });
+
+  it('opens for a user who may not run INFO', async () => {
+    expect(await warningsOf(await create((await start(...EVICTING, ...WITHOUT_INFO)).url))).toEqual([]);
+  });
+
+  it.each([
+    ['with', []],
+    ['without', WITHOUT_INFO],
+  ])('opens on a writable replica only after its promotion, %s INFO', async (_, args) => {
+    process.env['NODE_ENV'] = 'test';
+    const replica = await start(...WRITABLE_REPLICA, ...args, '--user', 'admin', 'on', 'nopass', '+@all');
+    const store = await create(replica.url, true);
+    await expect(opened(store)).rejects.toMatchObject({
+      message: expect.stringContaining('is a replica that accepts writes'),
+      retryable: true,
+    });
+    const admin = await clientFamilies[0]!.connect({ url: replica.url, username: 'admin', password: 'any' });
+    cleanUps.push(() => admin.close());
+    await admin.send('REPLICAOF', 'NO', 'ONE');
+    await store.open();
+  });
+});
+
+describe.each(clientFamilies)('$name', (family) => {
+  it('recognizes a writable replica without INFO', async () => {
+    const user = await family.connect({ url: (await start(...WRITABLE_REPLICA, ...WITHOUT_INFO)).url });
+    cleanUps.push(() => user.close());
+    await expect(opened(redisStore({ client: user.client }))).rejects.toThrow('is a replica that accepts writes');
+  });
+});
+
+it('a connection leaves a primary that has become a writable replica', async () => {
+  const [old, promoted] = [await start('--replica-read-only', 'no'), await start()];
+  const proxy = await started(TcpProxy.start(old.port));
+  const store = await opened(redisStore({ url: `redis://127.0.0.1:${proxy.port}`, commandTimeout }));
+  proxy.pointAt(promoted.port);
+  await ask(old.port, 'REPLICAOF', '127.0.0.1', '1');
+  await until(async () => {
+    const { key } = await take(store, newOwner(), { ttl: NEVER });
+    return Number(await ask(promoted.port, 'EXISTS', `{lock::${key}}`)) === 1;
+  }, 5_000);
+});
+
+it('a node of Redlock that joins late, and evicts, does not vote until that has ended', async () => {
+  const [first, second, late] = [await start(), await start(), await start(...EVICTING)];
+  await late.kill();
+  const store = await opened(redlockStore({ urls: [first.url, second.url, late.url], nodeTimeout: '1s' }));
+  const warnings: string[] = [];
+  store.onWarning = (warning) => warnings.push(warning);
+  const isGranted = () => take(store, newOwner()).then(Boolean, () => false);
+  await late.run();
+  await until(async () => (await isGranted()) && warnings.length > 0);
+  expect(warnings).toEqual([expect.stringMatching(/may not vote: .*volatile-lru/)]);
+  await second.kill();
+  expect(await isGranted()).toBe(false);
+  await ask(late.port, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction');
+  await until(isGranted);
+});
+
+describe.each([['7', undefined], ...(hasServer('redis6') ? [['6.0', findRedis6()]] : [])])('Redis %s', (_, binary) => {
+  const stock = (...args: string[]) =>
+    started(RedisServer.start({ binary, args: ['--save', '3600 1', '--repl-diskless-sync-delay', '0', ...args] }));
+
+  it('with its stock settings keeps locks without a warning, but no records', async () => {
+    const { url } = await stock();
+    expect(await warningsOf(redisStore({ url, commandTimeout }))).toEqual([]);
+    await expect(opened(redisRecords({ url, commandTimeout }))).rejects.toThrow(
+      /neither an append-only file nor a replica.*"Turning on appendonly".* allowDataLoss: true to redisRecords/,
+    );
+    expect(await warningsOf(redisRecords({ url, commandTimeout, allowDataLoss: true }))).toEqual([]);
+  });
+
+  it('keeps records with a warning after it has lost its replica, or was promoted', async () => {
+    const primary = await stock();
+    const replica = await stock('--replicaof', '127.0.0.1', String(primary.port));
+    const has = async ({ port }: RedisServer, text: string) => String(await ask(port, 'INFO')).includes(text);
+    await until(() => has(replica, 'master_link_status:up'));
+    await opened(redisRecords({ url: primary.url, commandTimeout }));
+    await ask(replica.port, 'REPLICAOF', 'NO', 'ONE');
+    await until(() => has(primary, 'connected_slaves:0'));
+    for (const server of [primary, replica]) {
+      const warned = [expect.stringContaining('no replica any more')];
+      expect(await warningsOf(redisRecords({ url: server.url, commandTimeout }))).toEqual(warned);
+      await ask(server.port, 'CONFIG', 'SET', 'repl-backlog-ttl', '1');
+      await until(() => has(server, 'repl_backlog_active:0'));
+      expect(await warningsOf(redisRecords({ url: server.url, commandTimeout }))).toEqual(warned);
+    }
+  });
+});
+
+it('a cluster is refused if any of its primaries evicts', async () => {
+  const cluster = await started(RedisCluster.start());
+  for (const family of ['ioredis6', 'redis6'] as const) {
+    const { client, close } = await clusterClients[family]({ nodes: cluster.nodes });
+    cleanUps.push(close);
+    for (const primary of await cluster.masters()) {
+      await primary.send('CONFIG', 'SET', 'maxmemory', '100mb', 'maxmemory-policy', 'allkeys-lru');
+      await expect(opened(redisStore({ client, commandTimeout }))).rejects.toThrow(
+        `:${primary.proxy.port} has the maxmemory-policy allkeys-lru`,
+      );
+      await primary.send('CONFIG', 'SET', 'maxmemory', '0');
+    }
+  }
+}, 60_000);
