@@ -90,7 +90,7 @@ export default {
     project('integration', ['integration/**/*']),
     project('faults', ['faults/**/*']),
     project('browser', ['browser/**/*']),
-    project('package', ['package/*']),
+    project('package', ['package/**/*']),
 
     // Level 3: `npm run test:all` adds these.
     project('nightly', ['nightly/**/*']),

@@ -26,8 +26,8 @@ const SPECS = [
   'test/(integration|nightly)/conformance/(redis-cluster|redis-sentinel|redis.other-clients|redlock.mixed-clients)',
   'test/integration/docs/.*(grpc|jobs|consumers|credentials|transactions|guides|mongodb|sql)',
   'test/integration/stores/(?!.*(failover|stress|tables|leases|quorum|process|load))',
-  'test/faults/starts',
-  'test/(nightly/)?package/(runtime|types|differential|sql-libraries|mikro-orm|prisma8)',
+  'test/faults/stores/starts',
+  'test/(nightly/)?package/(runtime|types|differential|libraries/(sql-libraries|mikro-orm|prisma8))',
 ];
 
 const outputOf = (program, ...args) => execFileSync(program, args, { encoding: 'utf8' });

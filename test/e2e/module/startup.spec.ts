@@ -1,4 +1,4 @@
-// The rules of the wait for a store at start-up. test/integration/startup.spec.ts applies them to real servers.
+// The rules of the wait for a store at start-up. test/integration/module/startup.spec.ts applies them to real servers.
 import { describe, expect, it, jest } from '@jest/globals';
 import { Logger, type LoggerService, type ModuleMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

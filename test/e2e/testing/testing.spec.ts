@@ -1,5 +1,5 @@
 // The examples of docs/guides/testing.md are here word for word, and run: the last test compares them.
-// test/package/scaffold.redis.spec.ts runs the other tests with Vitest too, in a project of `nest new`.
+// test/package/docs/scaffold.redis.spec.ts runs the other tests with Vitest too, in a project of `nest new`.
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import type { INestApplication } from '@nestjs/common';

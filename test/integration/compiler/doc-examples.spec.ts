@@ -58,7 +58,7 @@ const OPENS_WITH_FILE = /^docs\/(guides\/.+|stores\/.+|zh\/(idempotency|jobs|mys
 const all = examples('ts');
 const wholeFiles = all
   .filter(({ file }, index) => OPENS_WITH_FILE.test(file) && all[index - 1]?.file !== file)
-  // It needs the globals of a test runner. test/package/scaffold.redis.spec.ts compiles it.
+  // It needs the globals of a test runner. test/package/docs/scaffold.redis.spec.ts compiles it.
   .filter(({ file }) => file !== 'docs/guides/testing.md');
 
 // Those before it are in a test that runs them: test/e2e/testing/testing.spec.ts.
@@ -70,9 +70,9 @@ const parts = all
   .filter(({ code }) => !code.includes("'./account.service.js'"))
   // sql-libraries.postgres.mysql.spec.ts and prisma8.postgres.spec.ts in test/package compile and run the others.
   .filter(({ file, code }) => file !== 'docs/guides/sql-libraries.md' || code.includes("from 'postgres'"))
-  // Excerpts, which test/package/sample.spec.ts compares with their sources.
+  // Excerpts, which test/package/docs/sample.spec.ts compares with their sources.
   .filter(({ file }) => file !== 'sample-app/README.md')
-  // Its files import one another. test/package/tutorial.postgres.redis.spec.ts builds them.
+  // Its files import one another. test/package/docs/tutorial.postgres.redis.spec.ts builds them.
   .filter(({ file }) => !file.endsWith('/tutorial.md'));
 
 const preludeNames = ts

@@ -28,16 +28,16 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 
 /** Examples that another test runs, or that need what no test has. A page stands for all of its examples. */
 const NOT_HERE: Readonly<Record<string, string>> = {
-  'docs/tutorial.md': 'test/package/tutorial.postgres.redis.spec.ts',
+  'docs/tutorial.md': 'test/package/docs/tutorial.postgres.redis.spec.ts',
   'docs/zh/tutorial.md': 'the same',
-  'sample-app/README.md': 'test/package/sample.spec.ts',
+  'sample-app/README.md': 'test/package/docs/sample.spec.ts',
   'docs/reference/contract.md': 'test/integration/conformance/key-value-store.redis.spec.ts',
   'docs/guides/consumers.md': 'test/integration/docs/redis.consumers.spec.ts and rabbitmq.redis.consumers.spec.ts',
   'docs/guides/detach.md': 'test/integration/docs/redis.postgres.guides.spec.ts',
   'docs/guides/migrating.md': 'test/integration/docs/redis.migrating.spec.ts',
   'docs/guides/recipes.md': 'test/integration/docs/redis.recipes.spec.ts and postgres.recipes.spec.ts',
   'docs/safety.md': 'test/integration/docs/sql.spec.ts',
-  'docs/guides/testing.md': 'test/e2e/testing/testing.spec.ts and test/package/scaffold.redis.spec.ts',
+  'docs/guides/testing.md': 'test/e2e/testing/testing.spec.ts and test/package/docs/scaffold.redis.spec.ts',
   'docs/guides/transactions.md': 'test/integration/docs/postgres.transactions.spec.ts and test/package/runtime.spec.ts',
   'docs/reference/transaction-interceptors.md': 'test/integration/docs/postgres.transactions.spec.ts',
   'docs/guides/sql-libraries.md': 'test/package, test/integration/libraries and postgres.adapter.spec.ts here',
@@ -49,7 +49,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/zh/production.md': 'the same',
   'sslmode=verify-full': 'test/integration/stores/postgres/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
-  '// src/': 'test/package/scaffold.redis.spec.ts',
+  '// src/': 'test/package/docs/scaffold.redis.spec.ts',
   pLimit: 'test/integration/docs/shared-queues.spec.ts',
   'inspector.controllers': 'test/integration/docs/inspector.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',

@@ -1,6 +1,6 @@
 import { expect, it, jest } from '@jest/globals';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
-import { demo, EXPECTED, runs, TIMEOUT_MS } from '../../faults/demo-command.js';
+import { demo, EXPECTED, runs, TIMEOUT_MS } from '../../faults/demo/demo-command.js';
 
 jest.setTimeout(TIMEOUT_MS);
 

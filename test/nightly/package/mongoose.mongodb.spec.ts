@@ -1,6 +1,6 @@
 import { afterAll, jest } from '@jest/globals';
 import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
-import { testMongoose } from '../../package/mongoose.js';
+import { testMongoose } from '../../package/libraries/mongoose.js';
 import { TIMEOUT_MS, useSandbox } from '../../package/project.js';
 
 jest.setTimeout(TIMEOUT_MS);

@@ -22,7 +22,7 @@ export const SUITES = {
   against: { servers: ['redis'], onRequest: true },
   // The source of the table in docs/stores/redis-topologies.md.
   'redis-failover': { servers: ['redis'], onRequest: true },
-  // Run by test/faults/leaks.redis.spec.ts.
+  // Run by test/faults/locks/leaks.redis.spec.ts.
   leaks: { servers: ['redis'], onRequest: true },
 };
 
