@@ -127,5 +127,5 @@ console.log(
   `${passed ? 'Passed' : 'Failed'} on Node.js ${process.version}, in ${Math.round(process.uptime() / 60)} min.`,
 );
 if (passed) rmSync(temporary, { recursive: true });
-else console.log(`The copy is kept in ${copy}. See "The newest releases" in CONTRIBUTING.md.`);
+else console.log(`The copy is kept in ${copy}. See "The newest releases" in MAINTAINING.md.`);
 process.exitCode = passed ? 0 : 1;

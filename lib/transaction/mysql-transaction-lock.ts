@@ -46,6 +46,9 @@ const MAX_WAIT_SECONDS = 100_000_000;
  * statement then runs outside a transaction, and those after it in the transaction of the connection's next user. If
  * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So all
  * savepoints are set together at the start, and one is released directly before each statement that locks the row.
+ *
+ * One plain read after the grant checks the snapshot. No other statement may start that snapshot, which rules out every
+ * `SELECT` from a table without `FOR UPDATE`.
  */
 export const mysqlTransactionLock: TransactionLockDialect = {
   // A read-only server, a read-only transaction.

@@ -91,7 +91,10 @@ export type PlainData =
 export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
   { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
 
-/** The last unfinished call, by transaction and enclosing calls. */
+/**
+ * The last unfinished call, by transaction and enclosing calls. The server identifies the transaction, because the
+ * application can roll back during a call, and the connection then serves another one.
+ */
 const lastCalls = new Map<string, Promise<unknown>>();
 const enclosingCalls = new AsyncContext<
   readonly { readonly transaction: string; readonly row: string; running: boolean }[]

@@ -26,6 +26,9 @@ const FOLDERS = [
   'docs/reference',
   'docs/zh',
   'sample-app',
+  'test',
+  'test/faults',
+  'test/simulation',
   'tools/demo',
 ];
 

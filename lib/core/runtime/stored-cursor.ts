@@ -21,8 +21,9 @@ export interface CursorVersion {
 }
 
 /**
- * Reads and replaces the cursor of one job. A request that fails is repeated, and a cursor is never abandoned as a lock
- * would be, because that would delete the job's progress.
+ * Reads the cursor of one job with `inspect()`, and replaces it with `transfer()`, so every write is a
+ * compare-and-swap. A request that fails is repeated, and a cursor is never abandoned as a lock would be, because that
+ * would delete the job's progress.
  */
 export class StoredCursor {
   readonly #key: string;
