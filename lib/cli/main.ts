@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
 import { holdersOf, modeOf, type ListedKey, type StoreHolder, type StoreInspection } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
-import { detailOf, LockKeyError, LockOptionsError } from '../core/errors/index.js';
+import { LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { CLAIM_PREFIX } from '../core/jobs/tick.js';
 import {
   canonicalKey,
@@ -19,10 +19,11 @@ import type { LockService } from '../lock.service.js';
 import { schemaStatements } from '../sql-access/tables/schema.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
+import { describeError, explainOpenError } from './error-messages.js';
 import { jobsCommand } from './jobs-command.js';
 import { recordCommand } from './record-commands.js';
 import { recordsFromUrl, storeFromUrl } from './store-from-url.js';
-import { aligned, explainOpenError, json, nothingFound, print, prompt, quoted, refusePattern } from './terminal.js';
+import { aligned, json, nothingFound, print, prompt, quoted, refusePattern } from './terminal.js';
 
 const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 
@@ -145,21 +146,6 @@ async function main(args: string[]): Promise<number> {
 function packageVersion(): string {
   const manifest = createRequire(import.meta.url)('nestjs-distributed-lock/package.json') as { version: string };
   return manifest.version;
-}
-
-/** A store's advice that only an application can follow, such as to pass a client, and its replacement here. */
-const CLIENT_ADVICE = [
-  [/, or pass a (client|pool of it)/, ''],
-  [
-    /(Pass a Cluster|Pass a client that has it|Give the store a pool)\b.*/,
-    'This tool takes no client or pool. Use LockService or the inspector in the application.',
-  ],
-  [/For Sentinel, .*/, 'For Sentinel, pass the URL of the current primary)'],
-  [/Say which is meant\..*/, `Pass the schema of the application's start-up log: --options '{"schema":"NAME"}'.`],
-] as const;
-
-function withoutClientAdvice(message: string): string {
-  return CLIENT_ADVICE.reduce((text, [advice, instead]) => text.replace(advice, instead), message);
 }
 
 function checkOptions(command: Command, names: readonly string[]): void {
@@ -304,7 +290,7 @@ main(process.argv.slice(2)).then(
   (status) => (process.exitCode = status),
   (error: unknown) => {
     const { code } = error as NodeJS.ErrnoException;
-    const message = withoutArgumentSecrets(withoutClientAdvice(detailOf(error)), process.argv.slice(2));
+    const message = withoutArgumentSecrets(describeError(error), process.argv.slice(2));
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
     console.error(usage ? `${message}\n\n${USAGE}` : message);
     process.exitCode = usage || error instanceof LockOptionsError || error instanceof LockKeyError ? 2 : 1;

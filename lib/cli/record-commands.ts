@@ -9,7 +9,8 @@ import { RecordCodec } from '../idempotency/record-codec.js';
 import { recordKeyOf } from '../idempotency/record-key.js';
 import { RecordLookup, type IdempotencyRecord } from '../idempotency/record-lookup.js';
 import { printable } from '../utils/printable.js';
-import { aligned, explainOpenError, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
+import { explainOpenError } from './error-messages.js';
+import { aligned, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
 
 interface Options extends Selection {
   readonly json: boolean;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline/promises';
 import type { LockStore, RecordStore } from '../core/contract/index.js';
 import { describeStore } from '../core/engine/backend/named-store.js';
-import { LockKeyError, LockOptionsError } from '../core/errors/index.js';
+import { LockKeyError } from '../core/errors/index.js';
 import { isPattern } from '../core/keys/index.js';
 import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
@@ -37,20 +37,6 @@ export async function prompt(question: string): Promise<string | undefined> {
   } finally {
     questions.close();
   }
-}
-
-/** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
-export function explainOpenError(error: unknown): never {
-  if (!(error instanceof LockOptionsError) || isMissingClient(error)) throw error;
-  throw new LockOptionsError(
-    `${error.message} If the application is running, change nothing on the server. Pass its URL, and the schema, ` +
-      `table or collection of its start-up log, as in --options '{"table":"locks"}'.`,
-  );
-}
-
-function isMissingClient({ cause }: LockOptionsError): boolean {
-  const { code } = Object(cause) as NodeJS.ErrnoException;
-  return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
 }
 
 /** Names the namespace, because a wrong prefix or database gives the same result as an empty store. */

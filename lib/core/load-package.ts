@@ -1,4 +1,4 @@
-import { detailOf, LockOptionsError } from './errors/index.js';
+import { detailOf, errorOf, LockOptionsError, type MessagePart } from './errors/index.js';
 
 /** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown };
@@ -53,7 +53,7 @@ export function optionalPackage(
 export async function findPackage(
   callSite: string,
   candidates: readonly OptionalPackage[],
-  advice: string,
+  advice: string | readonly MessagePart[],
 ): Promise<{ readonly name: string; readonly names: object } | LockOptionsError> {
   const failures: unknown[] = [];
   let outdated: string | undefined;
@@ -77,8 +77,8 @@ export async function findPackage(
     return { name, names };
   }
   // The reasons are always shown, because a package that lacks its entry file has the error code of a missing one.
-  const problem = outdated ?? `${advice} (${failures.map(firstLineOf).join('; ')})`;
-  return new LockOptionsError(`${callSite}: ${problem}`, failures[0]);
+  const problem = outdated ?? [advice, ` (${failures.map(firstLineOf).join('; ')})`].flat();
+  return errorOf(LockOptionsError, [`${callSite}: `, problem].flat(), failures[0]);
 }
 
 /**
@@ -89,7 +89,7 @@ export async function findPackage(
 export async function loadPackage<Names extends object>(
   callSite: string,
   wanted: OptionalPackage,
-  advice: string,
+  advice: string | readonly MessagePart[],
 ): Promise<Names> {
   const found = await findPackage(callSite, [wanted], advice);
   if (found instanceof LockOptionsError) throw found;

@@ -1,2 +1,3 @@
 export * from './error-classes.js';
 export * from './lock-error.js';
+export * from './message-parts.js';

@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../../../core/errors/index.js';
+import { LockOptionsError, OR_PASS_CLIENT } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import type { EtcdCall, EtcdCallOptions, EtcdClient } from './etcd-driver.js';
 import { isStaleLogin, StaleLoginError } from './etcd-errors.js';
@@ -117,11 +117,11 @@ export async function ownClients(
   { credentials, options }: Pick<EtcdSettings, 'credentials' | 'options'>,
   library: OptionalPackage = installed,
 ): Promise<(host: string) => EtcdClient> {
-  const { Etcd3 } = await loadPackage<{ Etcd3: Etcd3Class }>(
-    'etcdStore',
-    library,
-    'hosts needs a client. Install etcd3, or pass a client.',
-  );
+  const { Etcd3 } = await loadPackage<{ Etcd3: Etcd3Class }>('etcdStore', library, [
+    'hosts needs a client. Install etcd3',
+    OR_PASS_CLIENT,
+    '.',
+  ]);
   stores += 1;
   const given = options['grpcOptions'] as { readonly callInvocationTransformer?: Transform } | undefined;
   const grpcOptions = {

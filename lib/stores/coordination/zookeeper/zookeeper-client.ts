@@ -1,7 +1,7 @@
 import { EventEmitter, once } from 'node:events';
 import { systemClock, type RetryListener } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { detailOf, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf, LockStoreError, OR_PASS_CLIENT, type LockError } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import {
   checkInternals,
@@ -217,11 +217,11 @@ export async function ownClient(
   library: OptionalPackage = installed,
 ): Promise<RawClient> {
   const { connectionString = '', sessionTimeout, auth } = settings;
-  const { createClient } = await loadPackage<typeof import('node-zookeeper-client')>(
-    'zookeeperStore',
-    library,
-    'connectionString needs a client. Install node-zookeeper-client, or pass a client.',
-  );
+  const { createClient } = await loadPackage<typeof import('node-zookeeper-client')>('zookeeperStore', library, [
+    'connectionString needs a client. Install node-zookeeper-client',
+    OR_PASS_CLIENT,
+    '.',
+  ]);
   const client = createClient(connectionString, { sessionTimeout, spinDelay: SPIN_DELAY_MS, retries: 0 });
   checkInternals(client);
   patch(client);

@@ -1,5 +1,5 @@
 import { within } from '../../../core/deadline.js';
-import { LockOptionsError } from '../../../core/errors/index.js';
+import { LockOptionsError, OR_PASS_CLIENT } from '../../../core/errors/index.js';
 import { findPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { IoredisClusterDriver } from './ioredis-cluster-driver.js';
 import { IoredisDriver } from './ioredis-driver.js';
@@ -88,7 +88,7 @@ export async function closeDriver(driver: RedisDriver, timeout: number): Promise
 /** Creates an unconnected client from whichever package is installed, preferring ioredis. */
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { callSite = 'redisStore' } = options;
-  const advice = 'an address needs a client. Install ioredis or redis, or pass a client.';
+  const advice = ['an address needs a client. Install ioredis or redis', OR_PASS_CLIENT, '.'];
   const found = await findPackage(callSite, [packages.ioredis, packages.redis], advice);
   if (found instanceof LockOptionsError) throw found;
   const { name, names } = found;

@@ -1,7 +1,6 @@
 // How other tools spell the parts of an address. The client libraries ignore what they do not know, and would connect
 // in plain text, as the default user, or to other data.
 
-export const PASS_CLIENT = 'Pass a client that has it';
 const PASS_GROUP = 'For Sentinel or Cluster, pass a client';
 
 /** Patterns for a name in lower case and without separators, each with the fix. */

@@ -1,8 +1,15 @@
 // The client libraries read URLs and options differently, and which one is loaded depends on what is installed. They
 // therefore get only the result of this file, and never the user's URL.
+import {
+  errorOf,
+  LockOptionsError,
+  OR_PASS_CLIENT,
+  type MessagePart,
+  type Remedy,
+} from '../../../core/errors/index.js';
 import { isObject, optionError, requireHost, requirePort, serverUrl, type Rule } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
-import { fixOfSetting, PASS_CLIENT, problemOfSpelling } from './other-spellings.js';
+import { fixOfSetting, problemOfSpelling } from './other-spellings.js';
 
 type Options = Readonly<Record<string, unknown>>;
 
@@ -52,16 +59,18 @@ const PARAMETERS = new Map([
   ['family', FAMILY],
 ]);
 
+const PASS_CLIENT: Remedy = { kind: 'client', text: 'Pass a client that has it.' };
+
 /** The options of one library that would change the address and that the other ignores, each with the fix. */
 const REFUSED_OPTIONS = {
-  url: 'Pass it beside options',
-  socket: 'Write host, port and tls directly in options, or pass a client',
-  database: 'Write options.db',
-  path: "Write it as a URL, such as 'unix:///run/redis.sock'",
-  keyPrefix: PASS_CLIENT,
-  credentialsProvider: PASS_CLIENT,
-  sentinels: PASS_CLIENT,
-  Connector: PASS_CLIENT,
+  url: ['Pass it beside options.'],
+  socket: ['Write host, port and tls directly in options', OR_PASS_CLIENT, '.'],
+  database: ['Write options.db.'],
+  path: ["Write it as a URL, such as 'unix:///run/redis.sock'."],
+  keyPrefix: [PASS_CLIENT],
+  credentialsProvider: [PASS_CLIENT],
+  sentinels: [PASS_CLIENT],
+  Connector: [PASS_CLIENT],
 };
 
 /** The options in `tls` that would lead to another server, or that only ioredis reads. */
@@ -125,8 +134,7 @@ export function readClientSettings(
 ): ClientSettings {
   const { host, port, family, db, username, password, tls, ...others } = given;
   for (const [name, fix] of Object.entries(REFUSED_OPTIONS)) {
-    if (!isSet(others[name])) continue;
-    throw optionError(callSite, `options.${name} does not mean the same to ioredis and node-redis. ${fix}`);
+    if (isSet(others[name])) throw ambiguousOption(callSite, name, fix);
   }
   for (const [name, value] of Object.entries(others)) {
     const fix = isSet(value) && value !== false ? fixOfSetting(name) : undefined;
@@ -222,10 +230,12 @@ function readTls(tls: unknown, callSite: string): Options | undefined {
   }
   const refused = REFUSED_TLS_OPTIONS.find((name) => isSet(tls[name]));
   if (refused === undefined) return tls;
-  throw optionError(
-    callSite,
-    `options.tls.${refused} does not mean the same to ioredis and node-redis. ${PASS_CLIENT}`,
-  );
+  throw ambiguousOption(callSite, `tls.${refused}`, [PASS_CLIENT]);
+}
+
+function ambiguousOption(callSite: string, name: string, fix: readonly MessagePart[]): LockOptionsError {
+  const problem = `${callSite}: options.${name} does not mean the same to ioredis and node-redis. `;
+  return errorOf(LockOptionsError, [problem, ...fix]);
 }
 
 /** @param sources the parts that each option gives */

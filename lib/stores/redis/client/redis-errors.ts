@@ -1,4 +1,4 @@
-import { detailOf, LockStoreError } from '../../../core/errors/index.js';
+import { detailOf, errorOf, LockStoreError, type MessagePart, type Remedy } from '../../../core/errors/index.js';
 import type { RedisScript } from './redis-script.js';
 
 // The proxy of Alibaba Cloud inspects the source of each script.
@@ -26,13 +26,19 @@ const PERMANENT = [
   /^ERR (DB index is out of range|SELECT is not allowed)/,
 ];
 
-const ADVICE: readonly (readonly [RegExp, string])[] = [
+const PASS_SENTINEL_CLIENT: Remedy = {
+  kind: 'sentinel',
+  text: 'For Sentinel, redisStore and redisRecords need a client: new Redis({ sentinels, name }) of ioredis, or createSentinel() of node-redis',
+};
+
+const ADVICE: readonly (readonly [RegExp, ...MessagePart[]])[] = [
   [/^NOAUTH/, ' (the server requires a password; set it in the url or the client options, not with auth())'],
   [/^WRONGPASS/, ' (the store reads its credentials from the url or the client options; auth() does not change them)'],
   [
     /^ERR unknown command ['`](evalsha|select)\b/i,
-    ' (the server is a Sentinel, or has disabled the command. For Sentinel, redisStore and redisRecords need a client: ' +
-      'new Redis({ sentinels, name }) of ioredis, or createSentinel() of node-redis)',
+    ' (the server is a Sentinel, or has disabled the command. ',
+    PASS_SENTINEL_CLIENT,
+    ')',
   ],
   [/\bREADONLY\b/, ' (the server is a replica; the address must lead to the primary)'],
   [
@@ -132,14 +138,15 @@ export function toLockError(
   if (error instanceof LockStoreError) return error;
   const text = messageOf(error);
   const command = script ? commandOf(text, script) : '';
-  const advice =
-    keyPattern !== undefined && KEY_DENIED.test(text)
-      ? ` (the ACL of the Redis user must allow the keys ${keyPattern})`
-      : (ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? '');
-  return new LockStoreError(`redis at ${address}: ${text}${command}${advice}`, {
-    cause: sanitized(error),
-    retryable,
-  });
+  const parts = [`redis at ${address}: ${text}${command}`, ...adviceFor(text, keyPattern)];
+  return errorOf(LockStoreError, parts, { cause: sanitized(error), retryable });
+}
+
+function adviceFor(message: string, keyPattern: string | undefined): MessagePart[] {
+  if (keyPattern !== undefined && KEY_DENIED.test(message))
+    return [` (the ACL of the Redis user must allow the keys ${keyPattern})`];
+  const [, ...advice] = ADVICE.find(([pattern]) => pattern.test(message)) ?? [];
+  return advice;
 }
 
 /**

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { LockStoreError } from '../../../core/errors/index.js';
+import { errorOf, LockStoreError, type MessagePart } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
 import { section } from '../../../utils/pages.js';
 import { EFFECT_OF_LOSS } from '../../common/data-loss.js';
@@ -45,7 +45,7 @@ const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS
 export async function detectHashSlots(
   driver: RedisDriver,
   run: (keys: readonly string[]) => Promise<unknown>,
-  fix: string,
+  fix: MessagePart,
 ): Promise<void> {
   if (!driver.ordered) return;
   const id = randomBytes(16).toString('hex');
@@ -62,10 +62,8 @@ export async function detectHashSlots(
     await Promise.all(keys.map((key) => run([key])));
   } catch (cause) {
     if (!String(cause).includes('MOVED')) throw cause;
-    throw new LockStoreError(
-      `redis at ${driver.address} is one of several nodes of a cluster, and redirects some keys to the others (MOVED). ${fix}`,
-      { cause, retryable: false },
-    );
+    const problem = `redis at ${driver.address} is one of several nodes of a cluster, and redirects some keys to the others (MOVED). `;
+    throw errorOf(LockStoreError, [problem, fix], { cause, retryable: false });
   }
   driver.clustered = true;
 }

@@ -105,11 +105,10 @@ export class StoreConnections {
   }
 
   detectHashSlots(): Promise<void> {
-    return detectHashSlots(
-      this.driver,
-      (keys) => this.connection.run(slotsScript, keys.map(this.profile.nameOf), []),
-      'Pass a Cluster of ioredis or iovalkey, or the result of createCluster() of node-redis, as the client.',
-    );
+    return detectHashSlots(this.driver, (keys) => this.connection.run(slotsScript, keys.map(this.profile.nameOf), []), {
+      kind: 'client',
+      text: 'Pass a Cluster of ioredis or iovalkey, or the result of createCluster() of node-redis, as the client.',
+    });
   }
 
   /** @param name a probe key that the store has just written */

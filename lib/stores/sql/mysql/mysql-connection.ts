@@ -1,4 +1,4 @@
-import { LockStoreError } from '../../../core/errors/index.js';
+import { errorOf, LockStoreError } from '../../../core/errors/index.js';
 import { IS_READ_ONLY } from '../../../sql-access/mysql-fragments.js';
 import {
   MYSQL_PLAIN,
@@ -66,11 +66,8 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
     const { inTransaction, autocommit } = MYSQL_STATUS;
     if ((serverStatus & (inTransaction | autocommit)) === autocommit) return;
     this.destroy();
-    throw new LockStoreError(
-      `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. ` +
-        setOnOwnPool('autocommit = 1'),
-      { retryable: false },
-    );
+    const problem = `mysql at ${this.address}: a new connection is within a transaction, or has autocommit off. `;
+    throw errorOf(LockStoreError, [problem, setOnOwnPool('autocommit = 1')], { retryable: false });
   }
 }
 

@@ -1,8 +1,8 @@
-import { LockOptionsError } from '../../../core/errors/index.js';
+import { errorOf, LockOptionsError } from '../../../core/errors/index.js';
 import { readText, unlessNull } from '../../../sql-access/results.js';
 import { mysqlDdl } from '../../../sql-access/tables/mysql-ddl.js';
-import type { RunSql } from '../statement.js';
 import type { SqlDatabase } from '../sql-database.js';
+import type { RunSql } from '../statement.js';
 import { isConflict, setOnOwnPool, toLockError } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
 import { MysqlClientPool } from './mysql-pool.js';
@@ -78,10 +78,10 @@ function requireSupportedSettings(variables: ReadonlyMap<string, string>, addres
   }
   if (variables.get('sql_mode')?.includes('EMPTY_STRING_IS_NULL')) {
     // In that mode, a replacement with '' would be NULL, and clear every mode.
-    throw new LockOptionsError(
-      `${callSite}: the sql_mode at ${address} has EMPTY_STRING_IS_NULL, but the store writes empty strings. ` +
-        `${setOnOwnPool("sql_mode = REPLACE(@@sql_mode, 'EMPTY_STRING_IS_NULL', ',')")}.`,
-    );
+    throw errorOf(LockOptionsError, [
+      `${callSite}: the sql_mode at ${address} has EMPTY_STRING_IS_NULL, but the store writes empty strings. `,
+      setOnOwnPool("sql_mode = REPLACE(@@sql_mode, 'EMPTY_STRING_IS_NULL', ',')", '.'),
+    ]);
   }
 }
 

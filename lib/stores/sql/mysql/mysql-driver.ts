@@ -1,4 +1,4 @@
-import { LockOptionsError } from '../../../core/errors/index.js';
+import { LockOptionsError, OR_PASS_POOL } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { show } from '../../../utils/show.js';
@@ -80,7 +80,7 @@ const SSL_ADVICE = 'For TLS, set ssl to an object. In a URL, write ?ssl-mode=VER
 
 /** Creates a mysql2 pool, which connects on first use. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CallbackPool> {
-  const advice = 'the store connects with mysql2. Install mysql2, or pass a pool of it.';
+  const advice = ['the store connects with mysql2. Install mysql2', OR_PASS_POOL, '.'];
   const { createPool } = await loadPackage<Mysql2>('mysqlStore', library, advice);
   try {
     return createPool(config);

@@ -1,4 +1,4 @@
-import { detailOf, isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
+import { detailOf, isLockError, LockStoreError, type LockError, type Remedy } from '../../../core/errors/index.js';
 import { NotPrimaryError } from '../pool/pooled-connection.js';
 
 /** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
@@ -111,6 +111,7 @@ function hintOf(error: unknown): string {
 }
 
 /** Returns the remedy for a session variable. On the server or a shared pool, it would affect the application too. */
-export function setOnOwnPool(assignment: string): string {
-  return `Give the store a pool that nothing else uses, for the same database, with pool.on('connection', (c) => c.query("SET ${assignment}"))`;
+export function setOnOwnPool(assignment: string, end = ''): Remedy {
+  const text = `Give the store a pool that nothing else uses, for the same database, with pool.on('connection', (c) => c.query("SET ${assignment}"))${end}`;
+  return { kind: 'client', text };
 }

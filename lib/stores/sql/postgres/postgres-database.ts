@@ -1,4 +1,4 @@
-import { LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
+import { errorOf, LockOptionsError, LockStoreError } from '../../../core/errors/index.js';
 import { READ_ONLY, UNICODE_ENCODINGS } from '../../../sql-access/postgres-fragments.js';
 import { readBoolean, readNumber, readText } from '../../../sql-access/results.js';
 import { UNSAFE_SCHEMA_CHARACTERS } from '../../../sql-access/table-names.js';
@@ -7,8 +7,8 @@ import type { TableUser } from '../../../sql-access/tables/table-errors.js';
 import { section } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import type { LossySetting } from '../../common/data-loss.js';
-import type { RunSql } from '../statement.js';
 import type { Location, SqlDatabase } from '../sql-database.js';
+import type { RunSql } from '../statement.js';
 import { escaping, type TextCodec } from '../text-codec.js';
 import { hasConnectHook } from './postgres-driver.js';
 import { isConflict, toLockError } from './postgres-errors.js';
@@ -125,12 +125,12 @@ function usableSchema(schema: unknown, address: string, callSite: string): strin
 function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: string, callSite: string): void {
   if (schema !== undefined || namedSchema === undefined || namedSchema === found) return;
   const named = show(namedSchema);
-  throw new LockOptionsError(
-    `${callSite}: the connection names the schema ${named}, but pg ignores that, and selects '${found}'. ` +
-      `Say which is meant. ${callSite}({ schema: '${found}' }) keeps the locks and records that exist, and shares them ` +
-      `with every application that uses that schema. With schema: ${named}, the store has new, empty tables, and does not ` +
-      `exclude instances that use the old ones. If any have run, first see ${section('Moving tables to a schema', 'guides/production.md')}.`,
-  );
+  const problem = `${callSite}: the connection names the schema ${named}, but pg ignores that, and selects '${found}'. `;
+  const text =
+    `Say which is meant. ${callSite}({ schema: '${found}' }) keeps the locks and records that exist, and shares them ` +
+    `with every application that uses that schema. With schema: ${named}, the store has new, empty tables, and does not ` +
+    `exclude instances that use the old ones. If any have run, first see ${section('Moving tables to a schema', 'guides/production.md')}.`;
+  throw errorOf(LockOptionsError, [problem, { kind: 'schema', text }]);
 }
 
 /** @throws LockOptionsError if the server is older than the statements require */

@@ -1,6 +1,7 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { systemClock, type Timer } from '../../../core/contract/index.js';
+import { OR_PASS_POOL } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
 import { MAX_IDLE_MS } from '../pool/client-pool.js';
@@ -116,7 +117,7 @@ export async function ownPool(
   onClient: OnClient,
   library: OptionalPackage = installed,
 ): Promise<CallbackPool> {
-  const advice = 'the store connects with pg. Install pg, or pass a pool of it.';
+  const advice = ['the store connects with pg. Install pg', OR_PASS_POOL, '.'];
   return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config, onClient);
 }
 
