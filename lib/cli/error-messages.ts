@@ -1,6 +1,8 @@
 // The wording of errors for an operator, who has a URL and --options, but no application to change.
 import { detailOf, LockOptionsError, partsOf, type Remedy } from '../core/errors/index.js';
+import { canonicalKey, withoutWildcard } from '../core/keys/index.js';
 import { printable } from '../utils/printable.js';
+import { withoutSecrets } from '../utils/show.js';
 
 /** What the tool advises in place of a remedy that only an application can follow. */
 const REMEDIES: Readonly<Record<Remedy['kind'], string>> = {
@@ -31,4 +33,12 @@ export function explainOpenError(error: unknown): never {
 function isMissingClient({ cause }: LockOptionsError): boolean {
   const { code } = Object(cause) as NodeJS.ErrnoException;
   return code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND';
+}
+
+/** A message can quote any argument, which may be a misplaced address. None quotes the JSON of `--options`. */
+export function withoutArgumentSecrets(message: string, args: readonly string[]): string {
+  return args
+    .filter((arg) => !arg.startsWith('{"'))
+    .flatMap((arg) => [arg, canonicalKey(arg), withoutWildcard(arg)].map((text) => text.replace(/^--[\w-]+=/, '')))
+    .reduce((text, arg) => text.replaceAll(arg, () => withoutSecrets(arg)), message);
 }
