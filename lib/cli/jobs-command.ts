@@ -35,9 +35,7 @@ export async function jobsCommand(locks: LockService, asJson: boolean): Promise<
   const ticksByJob = new Map<string, number[]>();
   for (const { jobKey: job, time, label } of claims) {
     byJob.set(canonicalKey(job), { job, lastTick: iso(time) ?? 'start-up', instance: label ?? null });
-    const ticks = ticksByJob.get(job) ?? [];
-    if (time !== undefined) ticks.push(time);
-    ticksByJob.set(job, ticks);
+    if (time !== undefined) ticksByJob.getOrInsert(job, []).push(time);
   }
   for (const { jobKey } of entries.filter(({ isCursor }) => isCursor)) {
     // Unlike a cursor, a claim has the key as the application spells it.

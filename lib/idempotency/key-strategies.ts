@@ -54,8 +54,9 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
   const keyValues = new WeakMap<RouteParameters, KeyValue[]>();
 
   const originOf = async ({ runtime }: MethodCall, incoming: Incoming, key: string, payload: unknown) => {
-    const values = keyValues.get(incoming.parameters) ?? valuesOf(source, info, incoming.parameters);
-    keyValues.set(incoming.parameters, values);
+    const values = keyValues.getOrInsertComputed(incoming.parameters, (parameters) =>
+      valuesOf(source, info, parameters),
+    );
     const { content, ...others } = await requestOrigin(incoming, {
       key,
       values,

@@ -9,8 +9,7 @@ export function RunOnce(): MethodDecorator {
     const hook = descriptor.value as (this: object) => unknown;
     const results = new WeakMap<object, unknown>();
     descriptor.value = function (this: object): unknown {
-      if (!results.has(this)) results.set(this, hook.call(this));
-      return results.get(this);
+      return results.getOrInsertComputed(this, () => hook.call(this));
     };
   };
 }

@@ -145,8 +145,7 @@ let nextConnectionId = 0;
 /** Returns the table of an SQLite file. Inserting a row locks the file until the transaction ends. */
 export function sqliteTable(tx: SqlClient, { table, retain }: TableSettings): OnceTable {
   const session = transactionOf(tx, CALL_SITE);
-  const id = connectionIds.get(session.connection) ?? nextConnectionId++;
-  connectionIds.set(session.connection, id);
+  const id = connectionIds.getOrInsertComputed(session.connection, () => nextConnectionId++);
   return {
     transaction: `sqlite:${id}`,
     name: table,

@@ -66,8 +66,7 @@ export class TransactionLock {
   ) {
     this.hash = keyHash(key).toString('hex');
     this.text = Buffer.from(readableKey(key), 'utf8').toString('hex');
-    this.#queue = queues.get(session.connection) ?? { count: 0, settled: Promise.resolve() };
-    queues.set(session.connection, this.#queue);
+    this.#queue = queues.getOrInsertComputed(session.connection, () => ({ count: 0, settled: Promise.resolve() }));
   }
 
   /** The time since the call began, in ms. */
@@ -163,8 +162,7 @@ export class TransactionLock {
       ...(fencing && set.dialect === 'mysql' ? [tables.fence] : []),
       ...(set.feature === 'once' ? [set.tables.lock] : []),
     ];
-    const known = checked.get(session.origin) ?? new Set();
-    checked.set(session.origin, known);
+    const known = checked.getOrInsertComputed(session.origin, () => new Set());
     for (const name of names) {
       const id = `${set.schema ?? database}.${name}`;
       if (!known.has(id) && (await check(name))) known.add(id);

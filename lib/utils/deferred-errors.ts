@@ -70,9 +70,7 @@ class DeferredErrors {
   }
 
   static of(emitter: EventEmitter): DeferredErrors {
-    const errors = deferred.get(emitter) ?? new DeferredErrors(emitter);
-    deferred.set(emitter, errors);
-    return errors;
+    return deferred.getOrInsertComputed(emitter, () => new DeferredErrors(emitter));
   }
 
   deferUntil(wait: Promise<unknown>): void {

@@ -1,4 +1,7 @@
-/** A map for what may be forgotten, such as a cache. It empties itself when it is full, which costs no bookkeeping. */
+/**
+ * A map for what may be forgotten, such as a cache. It empties itself when it is full, which costs no bookkeeping.
+ * Only `set()` applies the limit: `getOrInsert()` bypasses it.
+ */
 export class ForgetfulMap<K, V> extends Map<K, V> {
   constructor(private readonly limit: number) {
     super();

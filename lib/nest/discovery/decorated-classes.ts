@@ -60,11 +60,9 @@ export function* decoratedClasses(discovery: DiscoveryService, scanner: Metadata
         return wrapper.isDependencyTreeStatic();
       },
     };
-    for (const type of typesOf(wrapper))
-      classes.set(type, (classes.get(type) ?? new Map<unknown, Registration>()).set(instance, registration));
+    for (const type of typesOf(wrapper)) classes.getOrInsert(type, new Map()).set(instance, registration);
   }
-  for (const type of [...enhancers.flatMap(typesOf), ...middleware])
-    if (!classes.has(type)) classes.set(type, new Map());
+  for (const type of [...enhancers.flatMap(typesOf), ...middleware]) classes.getOrInsert(type, new Map());
 
   for (const [type, registrations] of classes) {
     const prototype = (type.prototype ?? {}) as Record<string, unknown>;

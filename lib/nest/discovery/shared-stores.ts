@@ -19,8 +19,7 @@ export function requireSharedStores(discovery: DiscoveryService, token: Injectio
     if (provider.token !== token) continue;
     const { sharedStores, slot } = provider.instance as RuntimeRef<unknown>;
     for (const [name, store] of sharedStores) {
-      const first = seen.get(name) ?? store;
-      seen.set(name, first);
+      const first = seen.getOrInsert(name, store);
       if (store.isSameAs(first)) continue;
       throw optionError(
         slot.module,

@@ -31,7 +31,7 @@ export class Candidate {
 
   /** Adds a provider, unless it was already added under another injection token. */
   add(participant: Participant): void {
-    if (!this.has(participant)) this.#participants.set(identityOf(participant), participant);
+    this.#participants.getOrInsert(identityOf(participant), participant);
   }
 
   has(participant: Participant): boolean {

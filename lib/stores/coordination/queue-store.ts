@@ -222,10 +222,10 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   }
 
   #watchesOf(session: S): EntryWatches {
-    const watches =
-      this.#watches.get(session) ?? new EntryWatches((...target) => this.#lifecycle.get().watch(session, ...target));
-    this.#watches.set(session, watches);
-    return watches;
+    return this.#watches.getOrInsertComputed(
+      session,
+      () => new EntryWatches((...target) => this.#lifecycle.get().watch(session, ...target)),
+    );
   }
 
   #release(hold: EntryHold): Promise<boolean> {

@@ -81,8 +81,7 @@ export class Cleaner {
   }
 
   #submit(task: Task, mayExpire = true): void {
-    const lane = this.#lanes.get(task.backend) ?? { inFlight: 0, backlog: new Fifo<Task>() };
-    this.#lanes.set(task.backend, lane);
+    const lane = this.#lanes.getOrInsertComputed(task.backend, () => ({ inFlight: 0, backlog: new Fifo<Task>() }));
     if (lane.inFlight < MAX_IN_FLIGHT) {
       void this.#work(lane, task);
       return;

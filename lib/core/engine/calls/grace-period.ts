@@ -120,8 +120,7 @@ export class GracePeriod {
   /** Starts the timeout of an activity that is new. Returns the time that it has left, in ms. */
   #track(activity: Activity): number {
     const now = systemClock.now();
-    const since = this.#firstSeen.get(activity) ?? now;
-    this.#firstSeen.set(activity, since);
+    const since = this.#firstSeen.getOrInsert(activity, now);
     return this.timeout - (now - since);
   }
 

@@ -32,8 +32,7 @@ export class EventHub<Events> {
       throw new LockOptionsError(`on(): there is no event ${show(event)}. Valid events: ${this.names.join(', ')}.`);
     if (typeof listener !== 'function')
       throw new LockOptionsError(`on(): the listener is ${show(listener)}, but must be a function.`);
-    const listeners = this.#listeners.get(event) ?? new Set();
-    this.#listeners.set(event, listeners.add(listener));
+    const listeners = this.#listeners.getOrInsert(event, new Set()).add(listener);
     return () => listeners.delete(listener);
   }
 

@@ -103,12 +103,10 @@ export class EtcdEndpoints {
   }
 
   #memberAt(host: string): Member {
-    const known = this.#members.get(host);
-    if (known) return known;
-    const rpc = new EtcdRpc(this.make(host));
-    const member = { rpc, login: this.auth && new EtcdLogin(rpc, this.auth) };
-    this.#members.set(host, member);
-    return member;
+    return this.#members.getOrInsertComputed(host, () => {
+      const rpc = new EtcdRpc(this.make(host));
+      return { rpc, login: this.auth && new EtcdLogin(rpc, this.auth) };
+    });
   }
 }
 

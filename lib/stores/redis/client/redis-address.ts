@@ -243,8 +243,7 @@ function merge(callSite: string, sources: Readonly<Record<string, Parts>>): Part
   const merged = new Map<string, { readonly source: string; readonly value: unknown }>();
   for (const [source, parts] of Object.entries(sources)) {
     for (const [part, value] of Object.entries(parts) as [string, unknown][]) {
-      const earlier = merged.get(part) ?? { source, value };
-      merged.set(part, earlier);
+      const earlier = merged.getOrInsert(part, { source, value });
       if (earlier.value === value) continue;
       const option = `${source}.${part === 'isTls' ? 'tls' : part}`;
       throw optionError(callSite, `${option} contradicts ${earlier.source}. Set it in only one of them`);
