@@ -63,10 +63,8 @@ export class Cleaner {
     const tasks = [...this.#tasks];
     this.#tasks.clear();
     for (const { timer } of tasks) timer?.cancel();
-    let timer: Timer | undefined;
-    const timeout = new Promise<void>((resolve) => {
-      timer = this.clock.after(CLOSE_TIMEOUT_MS, resolve);
-    });
+    const { promise: timeout, resolve: onTimeout }: PromiseWithResolvers<void> = Promise.withResolvers();
+    const timer = this.clock.after(CLOSE_TIMEOUT_MS, onTimeout);
     const backlogs = [...Map.groupBy(tasks, ({ backend }) => backend).values()];
     const drain = async (backlog: Task[]): Promise<void> => {
       while (backlog.length > 0) {
@@ -75,7 +73,7 @@ export class Cleaner {
       }
     };
     await Promise.race([Promise.all(backlogs.map(drain)), timeout]);
-    timer?.cancel();
+    timer.cancel();
     // Stops the loops that are still running.
     for (const backlog of backlogs) backlog.length = 0;
   }

@@ -234,8 +234,7 @@ export class Acquirer {
 
   async #open({ wait }: LockRequest): Promise<void> {
     const { backend } = this;
-    let giveUp!: (error: Error) => void;
-    const givenUp = new Promise<never>((_, reject) => (giveUp = reject));
+    const { promise: givenUp, reject: giveUp } = Promise.withResolvers<never>();
     const onTimeout = (): void => {
       const { lastOpenError: cause } = backend;
       const detail = cause instanceof Error ? `: ${detailOf(cause)}` : '';

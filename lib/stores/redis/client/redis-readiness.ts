@@ -105,11 +105,9 @@ export class Readiness {
       report(!seen.has(message));
       seen.add(message);
     };
-    let waiter: PendingWait | undefined;
-    const ready = new Promise<void>((resolve, reject) => {
-      waiter = { key, resolve, reject, onFailure };
-      this.#waiters.add(waiter);
-    });
+    const { promise: ready, resolve, reject }: PromiseWithResolvers<void> = Promise.withResolvers();
+    const waiter: PendingWait = { key, resolve, reject, onFailure };
+    this.#waiters.add(waiter);
     const early = onRetry && systemClock.after(Math.min(SILENCE_REPORT_DELAY_MS, timeout / 2), () => report(true));
     try {
       await bounded(() => (signal ? unlessAborted(ready, signal) : ready), {
@@ -118,9 +116,9 @@ export class Readiness {
       });
     } finally {
       early?.cancel();
-      if (waiter) this.#waiters.delete(waiter);
+      this.#waiters.delete(waiter);
       // After a timeout, this removes the listener from `signal`, which the caller uses for all of its attempts.
-      waiter?.resolve();
+      resolve();
     }
   }
 
