@@ -141,7 +141,5 @@ export function noQuorum({ failures, size }: QuorumCall<unknown>): LockStoreErro
 
 /** Groups votes by owner, in descending order of their number. */
 function byOwner(votes: readonly SeenVote[]): (readonly [string, readonly SeenVote[]])[] {
-  const owners = new Map<string, SeenVote[]>();
-  for (const vote of votes) owners.set(vote.owner, [...(owners.get(vote.owner) ?? []), vote]);
-  return [...owners].sort(([, a], [, b]) => b.length - a.length);
+  return [...Map.groupBy(votes, ({ owner }) => owner)].sort(([, a], [, b]) => b.length - a.length);
 }
