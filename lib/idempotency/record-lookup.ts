@@ -3,6 +3,7 @@ import type { RecordStore } from '../core/contract/index.js';
 import type { NamedStore } from '../core/engine/backend/named-store.js';
 import { detailOf, IdempotencyConflictError, isRetryable, LockUnavailableError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { chunksOf } from '../utils/in-chunks.js';
 import { show } from '../utils/show.js';
 import { candidatesFor, type Selection } from './record-candidates.js';
 import type { RecordCodec } from './record-codec.js';
@@ -146,8 +147,8 @@ export class RecordLookup {
       await this.backend.open();
     }
     const copies: Copy[] = [];
-    for (let from = 0; from < places.length; from += MAX_READS) {
-      const reads = places.slice(from, from + MAX_READS).map(async (place) => {
+    for (const chunk of chunksOf(places, MAX_READS)) {
+      const reads = chunk.map(async (place) => {
         const stored = await this.#records.inspect(place.recordKey);
         return stored ? [{ ...place, stored }] : [];
       });

@@ -1,12 +1,17 @@
+/** Splits `items` into chunks of at most `size`, in order. */
+export function chunksOf<T>(items: readonly T[], size: number): T[][] {
+  const chunks: T[][] = [];
+  for (let from = 0; from < items.length; from += size) chunks.push(items.slice(from, from + size));
+  return chunks;
+}
+
 /** Runs `work` concurrently on chunks of at most `size` items, and returns the results in item order. */
 export async function inChunks<T, R>(
   items: readonly T[],
   size: number,
   work: (chunk: readonly T[]) => Promise<R[]>,
 ): Promise<R[]> {
-  const chunks: Promise<R[]>[] = [];
-  for (let from = 0; from < items.length; from += size) chunks.push(work(items.slice(from, from + size)));
-  return (await Promise.all(chunks)).flat();
+  return (await Promise.all(chunksOf(items, size).map((chunk) => work(chunk)))).flat();
 }
 
 /** Runs `work` concurrently on each group of items, and returns the results in item order. */

@@ -1,5 +1,6 @@
 import { LockStoreError } from '../../core/errors/index.js';
 import { atEndOfTurn } from '../../utils/end-of-turn.js';
+import { chunksOf } from '../../utils/in-chunks.js';
 import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;
@@ -129,7 +130,6 @@ export class Batcher<Call extends { readonly key: string }, Result, Run> {
   }
 
   #split(calls: readonly Pending<Call, Result>[]): void {
-    const size = Math.ceil(calls.length / SPLIT_PARTS);
-    for (let from = 0; from < calls.length; from += size) this.#sendApart(calls.slice(from, from + size));
+    for (const part of chunksOf(calls, Math.ceil(calls.length / SPLIT_PARTS))) this.#sendApart(part);
   }
 }

@@ -12,6 +12,7 @@ import {
 } from '../../../sql-access/mysql-fragments.js';
 import type { LockTables } from '../../../sql-access/table-names.js';
 import { ForgetfulMap } from '../../../utils/forgetful-map.js';
+import { chunksOf } from '../../../utils/in-chunks.js';
 import { ENTRY_START, newVersion } from '../locks/holder-list.js';
 import type { HashedJoin, HolderDialect } from '../locks/lock-dialect.js';
 import type { HolderUpdate, Joiner } from '../locks/lock-table.js';
@@ -180,8 +181,7 @@ export class MysqlHolders implements HolderDialect {
   /** A large batch is tried as a whole, which succeeds only if all its owners are holders, and otherwise in parts. */
   async #updateInChunks(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size: number): Promise<string[]> {
     const holders: string[] = [];
-    for (let from = 0; from < updates.length; from += size) {
-      const chunk = updates.slice(from, from + size);
+    for (const chunk of chunksOf(updates, size)) {
       const found = await this.#update(run, id, chunk);
       const isRefused = found.length === 0 && chunk.length > MAX_REPORTED;
       holders.push(...(isRefused ? await this.#updateInChunks(run, id, chunk, MAX_REPORTED) : found));
