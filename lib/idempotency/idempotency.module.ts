@@ -78,14 +78,8 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
     startup.join(this);
   }
 
-  async onModuleInit(): Promise<void> {
-    try {
-      await this.runtime.start();
-    } catch (error) {
-      // Nest runs no shutdown hook after a failed start.
-      await this.shutdown.closeAtOnce();
-      throw error;
-    }
+  onModuleInit(): Promise<void> {
+    return this.shutdown.closeOnFailure(() => this.runtime.start());
   }
 
   /** @throws LockOptionsError for an unsupported use of `@Idempotent()`, or another module with different stores */

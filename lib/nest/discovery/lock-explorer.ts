@@ -42,15 +42,11 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
    *   different stores
    */
   @RunOnce()
-  async onModuleInit(): Promise<void> {
-    try {
+  onModuleInit(): Promise<void> {
+    return this.shutdown.closeOnFailure(() => {
       requireSharedStores(this.discovery, LockRuntimeRef, 'a key can have two holders');
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
-    } catch (error) {
-      // Nest does not close an application that failed to start, and open connections would keep the process alive.
-      await this.shutdown.closeAtOnce();
-      throw error;
-    }
+    });
   }
 
   /**
