@@ -8,7 +8,7 @@ import {
   type Remedy,
 } from '../../../core/errors/index.js';
 import { isObject, optionError, requireHost, requirePort, serverUrl, type Rule } from '../../../core/options/index.js';
-import { show } from '../../../utils/show.js';
+import { show, showKind } from '../../../utils/show.js';
 import { fixOfSetting, problemOfSpelling } from './other-spellings.js';
 
 type Options = Readonly<Record<string, unknown>>;
@@ -225,8 +225,10 @@ function readTls(tls: unknown, callSite: string): Options | undefined {
   if (!tls || tls === true) return undefined;
   if (!isObject(tls) || Array.isArray(tls)) {
     // A string is not shown, because it may be a private key.
-    const what = typeof tls === 'string' ? 'a string' : show(tls);
-    throw optionError(callSite, `options.tls is ${what}, but must be true, false or the options of tls.connect()`);
+    throw optionError(
+      callSite,
+      `options.tls is ${showKind(tls)}, but must be true, false or the options of tls.connect()`,
+    );
   }
   const refused = REFUSED_TLS_OPTIONS.find((name) => isSet(tls[name]));
   if (refused === undefined) return tls;

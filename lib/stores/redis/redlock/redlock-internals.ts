@@ -1,5 +1,5 @@
 import { isObject, optionError, rules, type Rule } from '../../../core/options/index.js';
-import { show } from '../../../utils/show.js';
+import { showKind } from '../../../utils/show.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 
 /**
@@ -37,10 +37,9 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, cal
   const { servers, clients, scripts }: InstanceProperties = isObject(value) ? value : {};
   const nodes: unknown = clients instanceof Set ? [...clients] : servers;
   if (!Array.isArray(nodes) || nodes.length === 0) {
-    const actual = typeof value === 'string' ? 'a string' : show(value);
     throw optionError(
       callSite,
-      `${name} is ${actual}, but must be the result of new Redlock(clients), from redlock 4 or 5 or from @sesamecare-oss/redlock`,
+      `${name} is ${showKind(value)}, but must be the result of new Redlock(clients), from redlock 4 or 5 or from @sesamecare-oss/redlock`,
     );
   }
 

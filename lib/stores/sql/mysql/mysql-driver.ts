@@ -1,7 +1,7 @@
 import { LockOptionsError, OR_PASS_POOL } from '../../../core/errors/index.js';
 import { loadPackage, optionalPackage, type OptionalPackage } from '../../../core/load-package.js';
 import { hasMethod } from '../../../core/options/index.js';
-import { show } from '../../../utils/show.js';
+import { showKind } from '../../../utils/show.js';
 import { driverClass, type ConnectHooks, type PoolEvents } from '../pool/pool-template.js';
 import type { PooledClient } from '../pool/pooled-connection.js';
 import { optionsOf, TESTED_VERSIONS, type PoolLimits } from './mysql2-internals.js';
@@ -61,7 +61,7 @@ const METHODS = ['getConnection', 'query', 'end', 'execute'] as const;
 /** Describes why `value` is not a mysql2 pool, or returns `undefined`. */
 export function poolProblem(value: unknown): string | undefined {
   // A string is not shown, because it may be a URL with a password.
-  if (typeof value !== 'object' || value === null) return typeof value === 'string' ? 'a string' : show(value);
+  if (typeof value !== 'object' || value === null) return showKind(value);
   if (hasMethod(value, 'beginTransaction')) return 'a single connection';
   const absent = METHODS.find((method) => !hasMethod(value, method));
   if (absent) return `an object without a method ${absent}()`;
