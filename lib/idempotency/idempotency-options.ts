@@ -275,7 +275,7 @@ const MODULE_RULES = {
 } satisfies RulesFor<IdempotencyModuleOptions & { readonly reset?: unknown }>;
 
 export type IdempotencySettings = Values<typeof MODULE_RULES>;
-export type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
+type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
 
 /** The settings of a call, with the defaults that depend on its store. */
 export type ResolvedCallSettings = CallSettings & { readonly lockTtl: number; readonly wait: number };

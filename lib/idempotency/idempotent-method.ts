@@ -24,7 +24,7 @@ import { checkResult, execute, type Execution } from './outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 /** One use of `@Idempotent()`. */
-export interface IdempotentMethod {
+interface IdempotentMethod {
   readonly id: symbol;
   readonly callSite: string;
   readonly name: string | symbol;

@@ -66,7 +66,7 @@ interface Copy {
   readonly stored: NonNullable<Awaited<ReturnType<Records['inspect']>>>;
 }
 
-export interface FoundRecord {
+interface FoundRecord {
   readonly record: IdempotencyRecord;
   readonly copies: readonly Copy[];
 }

@@ -33,7 +33,7 @@ export function describeNonData(value: unknown): string | undefined {
 }
 
 /** A part of a value that is not plain data. */
-export interface NonData {
+interface NonData {
   readonly path: string;
   /** Such as `'an instance of Order'`. */
   readonly kind: string;

@@ -29,7 +29,7 @@ interface Backlog {
 }
 
 /** What the caller knows of a job, apart from the store. */
-export interface KnownJob {
+interface KnownJob {
   readonly key: string;
   readonly backend: Backend;
   readonly options?: Pick<JobSettings, 'durable' | 'onOneInstance'> | undefined;

@@ -12,7 +12,7 @@ const RECOVERY = {
 };
 
 /** The objects that have disappeared while a store was running. */
-export interface Dropped {
+interface Dropped {
   readonly names: readonly string[];
   /** Their quoted names and their server or file, for messages. */
   readonly description: string;

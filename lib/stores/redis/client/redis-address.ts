@@ -14,7 +14,7 @@ import { fixOfSetting, problemOfSpelling } from './other-spellings.js';
 type Options = Readonly<Record<string, unknown>>;
 
 /** Everything that decides which server and database a client uses, as which user, and whether with TLS. */
-export interface RedisAddress {
+interface RedisAddress {
   readonly server:
     { readonly host: string; readonly port: number; readonly family: number } | { readonly path: string };
   readonly db: number;

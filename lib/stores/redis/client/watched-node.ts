@@ -7,7 +7,7 @@ import { infoField } from './redis-script.js';
 const LOOK_INTERVAL_MS = 1_000;
 
 /** A node's place in replication. */
-export interface Replication {
+interface Replication {
   /** Without INFO, this covers any replica. It is read only after a script has succeeded. */
   readonly isWritableReplica: boolean;
   /** The position of the node's latest write. */

@@ -4,7 +4,7 @@ import type { RedisNode } from '../client/redis-driver.js';
 import { integerOf, textOf, type RedisScript } from '../client/redis-script.js';
 
 /** The number of replicas that must confirm a write, and the time that they have. */
-export interface WaitReplicas {
+interface WaitReplicas {
   readonly count: number;
   /** The timeout of WAIT, in ms. */
   readonly timeout: number;

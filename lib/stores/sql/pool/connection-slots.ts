@@ -35,7 +35,7 @@ interface SlotRequest extends Queued<SlotRequest> {
 }
 
 /** The pool whose connections the slots stand for. */
-export interface SlotHost {
+interface SlotHost {
   /** Whether a checkout would get an open connection. */
   hasIdle(): boolean;
   /** Called when a caller starts to wait or a slot is freed, so that the pool can open a connection if it needs one. */

@@ -5,7 +5,7 @@ import { plainWord, type Refuse, type UrlParameter } from '../../common/url-para
 
 /** A later mode overrides an earlier one. `on` leaves the checks to the defaults, and `require` to the driver. */
 const MODES = ['disable', 'prefer', 'on', 'require', 'no-verify', 'verify-ca', 'verify-full'] as const;
-export type TlsMode = (typeof MODES)[number];
+type TlsMode = (typeof MODES)[number];
 
 /** The modes by the {@link plainWord} of a value. `null` asks for nothing. */
 type Values = Readonly<Record<string, TlsMode | null>>;
