@@ -6,4 +6,4 @@ export function section(heading: string, page: string): string {
 }
 
 /** The sentence after a remedy that moves locks or claims, which old and new instances then do not share. */
-export const BEFORE_CHANGING_STORE = `If instances are running, first see ${section('Changing the store', 'guides/production.md')}`;
+export const BEFORE_CHANGING_STORE = `If instances are running, first see ${section('Changing the store', 'guides/changing-a-running-system.md')}`;

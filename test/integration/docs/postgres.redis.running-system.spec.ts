@@ -1,6 +1,6 @@
-// Follows the procedures of "Changing a running system", on servers that already have data and traffic.
+// Follows the procedures for changing a running system, on servers that already have data and traffic.
 import { describe, expect, it } from '@jest/globals';
-import { Injectable, type DynamicModule, type Type } from '@nestjs/common';
+import { Injectable, Module, type Type } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { appendFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -19,7 +19,7 @@ import { runRedisCli } from '../../support/stores/redis/redis-cli.js';
 import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
 
-const PAGE = 'docs/guides/production.md';
+const CHECKLIST = 'docs/guides/production.md';
 const cleanUps = useCleanUps();
 
 describe('turning on appendonly', () => {
@@ -38,7 +38,7 @@ describe('turning on appendonly', () => {
 
   it('keeps earlier and later keys over a crash', async () => {
     const { server, shell } = await runningRedis();
-    await shell(examples('sh').find(({ file, code }) => file === PAGE && code.includes('appendonly'))!.code);
+    await shell(examples('sh').find(({ file, code }) => file === CHECKLIST && code.includes('appendonly'))!.code);
     await shell('redis-cli SET after 2');
     await server.restart();
     expect(await shell('redis-cli MGET before after')).toBe('1\n2');
@@ -57,10 +57,10 @@ describe('changing the store', () => {
   const postgres = useServer(() => PostgresServer.start());
 
   // The page shows the first deploy. The other versions of the application are derived from it.
-  const example = exampleWith("store: 'old'", PAGE);
+  const example = exampleWith("store: 'old'", 'docs/guides/changing-a-running-system.md');
   const withOneStore = (store: string): string =>
     example.code
-      .replace(/stores: .*(?= }\);)/, `store: ${store}`)
+      .replace(/stores: .*(?= }\),\n)/, `store: ${store}`)
       .replace(/ *@DistributedLock.*'old'.*\n/, '')
       .replaceAll(/, store: 'old'|, { store: 'old' }/g, '');
   const VERSIONS = {
@@ -78,17 +78,16 @@ describe('changing the store', () => {
     const runs: number[] = [];
 
     async function start(version: Version) {
-      let locks!: DynamicModule;
       const code = VERSIONS[version]
         .replace('pay(orderId: string) {}', 'pay(orderId: string) { await onPayment(); }')
         .replace('onLeadershipAcquired() {}', 'onLeadershipAcquired() { onLeadership(); }');
       const load = runnable(
         { ...example, code },
         {
-          ...{ DistributedLock, Injectable, LeaderElection, OnOneInstance },
-          ...{ url: redis().url, connection: postgres().url },
+          ...{ DistributedLock, Injectable, LeaderElection, Module, OnOneInstance, ScheduleModule },
+          process: { env: { REDIS_URL: redis().url, DATABASE_URL: postgres().url } },
           Cron: () => Cron('* * * * * *'),
-          LockModule: { forRoot: (options: object) => (locks = LockModule.forRoot({ ...options, wait: '30s' })) },
+          LockModule: { forRoot: (options: object) => LockModule.forRoot({ ...options, wait: '30s' }) },
           redisStore: (options: object) => redisStore({ ...TIMEOUTS, ...options }),
           postgresStore: (options: object) => postgresStore({ ...TIMEOUTS, ...options }),
           onPayment: () => payments.run(),
@@ -96,10 +95,7 @@ describe('changing the store', () => {
         },
       );
       const classes = await (load as () => Promise<Record<string, Type>>)();
-      const app = await Test.createTestingModule({
-        imports: [ScheduleModule.forRoot(), locks],
-        providers: Object.values(classes),
-      })
+      const app = await Test.createTestingModule({ imports: [classes['AppModule']!] })
         .setLogger(silent)
         .compile();
       cleanUps.push(() => app.close());

@@ -97,13 +97,13 @@ it.each([
   expect(await balance()).toBe(calls.length);
 });
 
-it('a change from Redis to etcd needs the reset that the checklist describes', async () => {
+it('a change from Redis to etcd needs the reset that the guide describes', async () => {
   const before = await start(STORES.redis());
   const after = await start(STORES.etcd());
   await before.deposit();
   await expect(after.deposit()).rejects.toMatchObject({ code: LockErrorCode.Fenced });
 
-  await db.query(examples('sql').find(({ file }) => file === 'docs/guides/production.md')!.code);
+  await db.query(examples('sql').find(({ file }) => file === 'docs/guides/changing-a-running-system.md')!.code);
   await after.deposit();
   expect(await balance()).toBe(2);
 });

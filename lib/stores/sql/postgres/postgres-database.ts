@@ -129,7 +129,7 @@ function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: s
   const text =
     `Say which is meant. ${callSite}({ schema: '${found}' }) keeps the locks and records that exist, and shares them ` +
     `with every application that uses that schema. With schema: ${named}, the store has new, empty tables, and does not ` +
-    `exclude instances that use the old ones. If any have run, first see ${section('Moving tables to a schema', 'guides/production.md')}.`;
+    `exclude instances that use the old ones. If any have run, first see ${section('Moving tables to a schema', 'guides/changing-a-running-system.md')}.`;
   throw errorOf(LockOptionsError, [problem, { kind: 'schema', text }]);
 }
 
