@@ -18,9 +18,9 @@ const usage = `npm run docs [-- --serve | --no-site]
 const { serve, 'no-site': noSite } = readOptions(usage, { serve: { type: 'boolean' }, 'no-site': { type: 'boolean' } });
 
 const stores = await documentedStores((name) => import(`nestjs-distributed-lock/${name}`));
-for (const [language, name] of Object.entries({ en: 'README.md', zh: 'README-zh-CN.md' })) {
-  const readme = join(root, name);
-  writeFileSync(readme, withGuarantees(readFileSync(readme, 'utf8'), guaranteesTable(stores, language)));
+for (const [language, name] of Object.entries({ en: 'docs/concepts/which-lock.md', zh: 'docs/zh/which-lock.md' })) {
+  const page = join(root, name);
+  writeFileSync(page, withGuarantees(readFileSync(page, 'utf8'), guaranteesTable(stores, language)));
 }
 
 // The package does not export these lists.

@@ -1,4 +1,4 @@
-/** The rows of the README's table of guarantees: the options of each store. */
+/** The rows of the table of guarantees in which-lock.md: the options of each store. */
 const ROWS = {
   redis: { url: 'redis://localhost' },
   redlock: { urls: ['redis://a', 'redis://b', 'redis://c'] },

@@ -1,4 +1,4 @@
-// Runs the README's examples on Bun and Deno, which imitate the modules of Node.js.
+// Runs the README's program and a payment callback on Bun and Deno, which imitate the modules of Node.js.
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -6,6 +6,7 @@ import ts from 'typescript';
 import { freePort, isListening } from '../../../tools/servers/ports.js';
 import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
+import { paymentModule } from '../../package/payment-module.js';
 import { ProcessGroup } from '../../package/process-group.js';
 import { nestPackages, pinned, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../../package/project.js';
 import { useCleanUps } from '../../support/clean-ups.js';
@@ -61,18 +62,15 @@ beforeAll(async () => {
     ({ name, source, version }) => `${name.toLowerCase()}-${version}@npm:${source}@${version}`,
   );
   await sandbox.install('runtimes', binaries);
-  await sandbox.createProject(12, [
-    ...nestPackages(12, 'platform-express', 'config'),
-    ...['ioredis', 'pg'].map(pinned),
-  ]);
+  await sandbox.createProject(12, [...nestPackages(12, 'platform-express'), ...['ioredis', 'pg'].map(pinned)]);
 
-  const recipe = exampleWith('class PaymentModule', 'README.md')
+  compile('payment.mjs', paymentModule(redis.url, { isSigned: true }));
+  const program = exampleWith('class AppModule', 'README.md')
     .code.replace('redis://localhost:6379', redis.url)
-    .replace('// ship the order', 'return { event: event.id, shipment: crypto.randomUUID() }; //');
-  const imports = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';";
-  compile('payment.mjs', `${imports}\nclass SignatureGuard { canActivate = () => true; }\n${recipe}`);
-  // A shorter payment leaves the second request a margin within its `wait`.
-  compile('app.mjs', exampleWith('class AppModule', 'README.md').code.replace('3000', '1000'));
+    // A shorter payment leaves the second request a margin within its `wait`.
+    .replace('3000', '1000')
+    .replace(/^async function bootstrap[^]*/m, 'export { AppModule };');
+  compile('app.mjs', program);
   compile('main.mjs', MAIN);
 });
 afterAll(() => Promise.all([redis?.stop(), postgres?.stop()]));
@@ -89,7 +87,7 @@ describe.each(RUNTIMES)('on $name $version', ({ name, version, binary, flags }) 
   /** Starts an instance, and returns a function that sends it a request. */
   async function start([program, ...args] = own()) {
     const port = await freePort();
-    const env = { ...USER_ENVIRONMENT, REDIS_URL: redis.url, PORT: String(port) };
+    const env = { ...USER_ENVIRONMENT, PORT: String(port) };
     const instance = new ProcessGroup(program, [...args, 'main.mjs'], { cwd: sandbox.path('nest-12'), env });
     cleanUps.push(() => instance.stop('SIGKILL'));
     await until(() => {

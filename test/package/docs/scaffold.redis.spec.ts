@@ -1,23 +1,63 @@
-// Follows the quick start of each README in a project made by `nest new`. The tests build on one another.
+// Runs the program of each README in projects made by `nest new`, and then adds locks to the scaffold's own module and
+// tests. The tests build on one another.
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
-import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { freePort } from '../../../tools/servers/ports.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { examples, exampleWith } from '../../support/documentation.js';
 import { until } from '../../support/time.js';
+import { paymentModule } from '../payment-module.js';
 import { ProcessGroup } from '../process-group.js';
-import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../project.js';
+import { pinned, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 
 const GENERATOR = ['@nestjs/cli@12.0.15', '@nestjs/schematics@12.0.17'];
+const OLDER_GENERATORS = [
+  { nest: 10, cli: '@nestjs/cli@10.4.9' },
+  { nest: 11, cli: '@nestjs/cli@11.0.13' },
+];
+/** The development tools that `npm start` needs. */
+const BUILD_TOOLS = /^(@nestjs\/cli|typescript|@types\/(node|express))$/;
 /** Optional peers that the application already has, in versions that the stores do not support. */
 const OLD_CLIENTS = { redis: '4.7.1', pg: '8.0.3', mysql2: '2.3.3' };
 /** Large development tools of the scaffold that no step runs. */
 const UNUSED_TOOLS = /^(@nestjs\/mau|@vitest\/coverage-v8|oxlint.*|prettier)$/;
+const INSTALL = ['install', '--legacy-peer-deps=false', '--no-audit', '--no-fund', '--prefer-offline'];
 /** The defaults of Vitest are too short for a busy machine. */
 const VITEST_FLAGS = ['--', '--hookTimeout=120000', '--testTimeout=120000', '--no-color'];
+
+/** A module whose store is configured from the environment, as in a real application. */
+const CONFIGURED_MODULE = `
+import { Controller, Module, Param, ParseIntPipe, Post } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { DistributedLock, LockModule } from 'nestjs-distributed-lock';
+import { redisStore } from 'nestjs-distributed-lock/redis';
+
+@Controller('orders')
+export class OrderController {
+  @Post(':orderId/pay')
+  @DistributedLock('order:<orderId>')
+  async pay(@Param('orderId', ParseIntPipe) orderId: number) {
+    return { paid: orderId };
+  }
+}
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({ store: redisStore({ url: config.getOrThrow('REDIS_URL') }) }),
+    }),
+  ],
+  controllers: [OrderController],
+})
+export class AppModule {}
+`;
+/** The fix that an error names when a unit test has no module. */
+const TEST_IMPORTS = 'imports: [LockModule.forRoot(testLocks().options)]';
 
 function quickStartOf(file: string) {
   const readme = readFileSync(file, 'utf8');
@@ -28,13 +68,9 @@ function quickStartOf(file: string) {
   };
   return {
     packages: find(/^npm install (nestjs-distributed-lock .*)$/m).split(' '),
-    module: find(/^\/\/ src\/app\.module\.ts.*\n([^]*?)^```/m),
-    main: find(/^\/\/ src\/main\.ts\n([^]*?)^```/m),
-    environment: find(/^(# \.env\n[^]*?)^```/m),
-    start: find(/`(npm start)`/),
+    main: find(/^(\/\/ src\/main\.ts\n[^]*?)^```/m),
+    start: find(/`PORT=3001 (npm start)`/),
     route: find(/`curl -X POST localhost:3001(.*?)`/),
-    paymentRecipe: find(/^```ts\n(import \{ IdempotencyModule[^]*?)^```/m),
-    testImports: find(/`(imports: \[LockModule\.forRoot\(testLocks.*?\])`/),
   };
 }
 
@@ -66,42 +102,61 @@ function addToAppModule(example: string): void {
   edit('src/app.module.ts', /controllers: \[/, (start) => `${start}${controllers}, `);
 }
 
+/** Creates a project with `nest new`, and installs the README's packages in it. */
+async function createProject(
+  name: string,
+  { generator, flags = [], isUsed, dependencies = {} }: ProjectOptions,
+): Promise<void> {
+  await sandbox.install(`${name}-generator`, generator);
+  const nest = sandbox.path(`${name}-generator/node_modules/@nestjs/cli/bin/nest.js`);
+  const args = [nest, 'new', name, '-p', 'npm', '--skip-install', '--skip-git', ...flags];
+  await run(process.execPath, args, sandbox.path());
+
+  const path = sandbox.path(name, 'package.json');
+  const manifest = JSON.parse(readFileSync(path, 'utf8')) as Record<'dependencies' | 'devDependencies', object>;
+  manifest.dependencies = { ...manifest.dependencies, ...dependencies };
+  manifest.devDependencies = Object.fromEntries(
+    Object.entries(manifest.devDependencies).filter(([tool]) => isUsed(tool)),
+  );
+  writeFileSync(path, JSON.stringify(manifest));
+  const packages = quickStart.packages.map((name) => (name === 'nestjs-distributed-lock' ? sandbox.tarball : name));
+  await run('npm', [...INSTALL, ...packages], sandbox.path(name));
+}
+
 let redisUrl: string;
-/** The sources of the scaffold that the quick start changes, by file. */
-const scaffold = new Map<string, string>();
 
 beforeAll(async () => {
-  await sandbox.install('generator', GENERATOR);
-  const nest = sandbox.path('generator/node_modules/@nestjs/cli/bin/nest.js');
-  const offline = ['--skip-install', '--skip-git', '--skip-skills', '--no-observe'];
-  await run(process.execPath, [nest, 'new', 'shop', '-p', 'npm', '--no-interactive', ...offline], sandbox.path());
-
-  edit('package.json', /^[^]*$/, (text) => {
-    const manifest = JSON.parse(text) as Record<'dependencies' | 'devDependencies', object>;
-    const tools = Object.entries(manifest.devDependencies).filter(([name]) => !UNUSED_TOOLS.test(name));
-    const dependencies = { ...manifest.dependencies, ...OLD_CLIENTS };
-    return JSON.stringify({ ...manifest, dependencies, devDependencies: Object.fromEntries(tools) });
+  await createProject('shop', {
+    generator: GENERATOR,
+    flags: ['--no-interactive', '--skip-skills', '--no-observe'],
+    isUsed: (tool) => !UNUSED_TOOLS.test(tool),
+    dependencies: OLD_CLIENTS,
   });
-  const packages = quickStart.packages.map((name) => (name === 'nestjs-distributed-lock' ? sandbox.tarball : name));
-  const flags = ['--legacy-peer-deps=false', '--no-audit', '--no-fund', '--prefer-offline'];
-  await inProject('npm', 'install', ...flags, ...packages);
-
   const redis = await RedisServer.start();
   cleanups.push(() => redis.stop());
   redisUrl = redis.url;
-  for (const file of ['src/app.module.ts', 'src/main.ts'])
-    scaffold.set(file, readFileSync(sandbox.path('shop', file), 'utf8'));
 });
 
 it.each(['README.md', 'README-zh-CN.md'])('%s: two instances pay an order one after the other', async (file) => {
-  const { packages, module, main, environment, start, route } = quickStartOf(file);
-  expect(packages).toEqual(quickStart.packages);
-  for (const [path, source] of scaffold) writeFileSync(sandbox.path('shop', path), source);
-  addToAppModule(module);
-  edit('src/main.ts', /await app\.listen\(/, (listen) => main + listen);
-  const instances = [await startInstance(start, environment), await startInstance(start, environment)] as const;
-  // A later test needs a project without it.
-  rmSync(sandbox.path('shop/.env'));
+  expect(quickStartOf(file).packages).toEqual(quickStart.packages);
+  await expectProgramToLock(file, 'shop');
+});
+
+it.each(OLDER_GENERATORS)("the README's program also runs on Nest $nest", async ({ nest, cli }) => {
+  const project = `shop-${nest}`;
+  await createProject(project, { generator: [cli], isUsed: (tool) => BUILD_TOOLS.test(tool) });
+  const core = readFileSync(sandbox.path(project, 'node_modules/@nestjs/core/package.json'), 'utf8');
+  expect(core).toContain(`"version": "${nest}.`);
+  await expectProgramToLock('README.md', project);
+});
+
+async function expectProgramToLock(readme: string, project: string): Promise<void> {
+  const { main, start, route } = quickStartOf(readme);
+  const path = sandbox.path(project, 'src/main.ts');
+  const original = readFileSync(path);
+  writeFileSync(path, main.replace('redis://localhost:6379', redisUrl));
+  const instances = [await startInstance(start, project), await startInstance(start, project)] as const;
+  writeFileSync(path, original);
   const pay = async ({ url }: Instance, path = route) => (await fetch(url + path, { method: 'POST' })).status;
   const redis = new Redis(redisUrl);
   cleanups.push(async () => redis.disconnect());
@@ -121,23 +176,25 @@ it.each(['README.md', 'README-zh-CN.md'])('%s: two instances pay an order one af
   await Promise.all(instances.map(({ group }) => group.stop('SIGTERM')));
   expect(await last).toBe(201);
   expect(await redis.exists('{lock::order:7}')).toBe(0);
-});
+}
 
-it("fails the scaffold's unit test with an error that names the README's fix", async () => {
+it("fails the scaffold's unit test with an error that names the fix", async () => {
+  await inProject('npm', ...INSTALL, pinned('@nestjs/config'));
+  addToAppModule(CONFIGURED_MODULE);
   edit(
     'src/app.service.ts',
     /class AppService \{/,
     (start) => `${start}\n@DistributedLock('order:<orderId>') async pay(orderId: string) { return orderId; }`,
     "import { DistributedLock } from 'nestjs-distributed-lock';\n",
   );
-  await expect(inProject('npm', 'test', ...VITEST_FLAGS)).rejects.toThrow(quickStart.testImports);
+  await expect(inProject('npm', 'test', ...VITEST_FLAGS)).rejects.toThrow(TEST_IMPORTS);
 });
 
 it("passes the scaffold's unit test with that fix", async () => {
   edit(
     'src/app.controller.spec.ts',
     /createTestingModule\(\{/,
-    (start) => `${start} ${quickStart.testImports},`,
+    (start) => `${start} ${TEST_IMPORTS},`,
     "import { LockModule } from 'nestjs-distributed-lock';\nimport { testLocks } from 'nestjs-distributed-lock/testing';\n",
   );
   await inProject('npm', 'test', ...VITEST_FLAGS);
@@ -159,26 +216,27 @@ it('compiles and passes the examples of the testing guide', async () => {
   for (const file of [ownFile, others]) rmSync(sandbox.path('shop', file));
 });
 
-it("starts the first recipe on a stock Redis with the README's .env, and refuses to without its NODE_ENV", async () => {
-  const restore = addPaymentRecipe(redisUrl);
-  const { start, environment } = quickStart;
-  const { url, group } = await startInstance(start, environment);
+it('starts a payment callback on a stock Redis with NODE_ENV in .env, and refuses to without it', async () => {
+  const restore = addPaymentModule(redisUrl);
+  writeFileSync(sandbox.path('shop/.env'), `REDIS_URL=${redisUrl}\nNODE_ENV=development\n`);
+  const { url, group } = await startInstance(quickStart.start, 'shop');
   expect((await fetch(`${url}/payments`, { method: 'POST' })).status).toBe(403);
   await group.stop('SIGKILL');
 
-  const inProduction = startInstance(start, environment.replace(/^NODE_ENV=.*/m, ''));
+  writeFileSync(sandbox.path('shop/.env'), `REDIS_URL=${redisUrl}\n`);
+  const inProduction = startInstance(quickStart.start, 'shop');
   await expect(inProduction).rejects.toThrow('neither an append-only file nor a replica');
   rmSync(sandbox.path('shop/.env'));
   restore();
 });
 
-it("passes the scaffold's e2e test with the first recipe and no Redis only with the guide's overrides", async () => {
+it("passes the scaffold's e2e test with a payment callback and no Redis only with the guide's overrides", async () => {
   const e2e = () => inProject('npm', 'run', 'test:e2e', ...VITEST_FLAGS);
   await expect(e2e()).rejects.toThrow('REDIS_URL');
 
   const spec = 'test/app.e2e-spec.ts';
   const original = readFileSync(sandbox.path('shop', spec));
-  const restore = addPaymentRecipe(`redis://127.0.0.1:${await freePort()}`);
+  const restore = addPaymentModule(`redis://127.0.0.1:${await freePort()}`);
   const { code } = exampleWith('overrideProvider(LOCK_MODULE_OPTIONS)');
   const [imports, statement] = code.split('\n\n');
   edit(spec, /const moduleFixture[^;]*;/, () => statement!, `${imports}\n`);
@@ -205,16 +263,21 @@ it('names the required version when a store needs one of the old clients', async
   expect(output).toContain('mysql2 3 or later');
 });
 
-/** Adds the README's payment module to the application, and returns the function that removes it. */
-function addPaymentRecipe(url: string): () => void {
+/** Adds a payment callback to the application, and returns the function that removes it. */
+function addPaymentModule(url: string): () => void {
   const module = 'src/app.module.ts';
   const original = readFileSync(sandbox.path('shop', module));
-  const recipe = quickStart.paymentRecipe.replace('redis://localhost:6379', url);
-  const nest = "import { Body, Controller, Module, Post, UseGuards } from '@nestjs/common';\n";
-  const guard = 'class SignatureGuard { canActivate = () => false; }\n';
-  writeFileSync(sandbox.path('shop/src/payment.ts'), nest + guard + recipe);
+  writeFileSync(sandbox.path('shop/src/payment.ts'), paymentModule(url, { isSigned: false }));
   edit(module, /imports: \[/, (start) => `${start}PaymentModule, `, "import { PaymentModule } from './payment.js';\n");
   return () => writeFileSync(sandbox.path('shop', module), original);
+}
+
+interface ProjectOptions {
+  readonly generator: readonly string[];
+  readonly flags?: readonly string[];
+  /** Selects the development tools to install. */
+  readonly isUsed: (tool: string) => boolean;
+  readonly dependencies?: object;
 }
 
 interface Instance {
@@ -222,12 +285,11 @@ interface Instance {
   readonly group: ProcessGroup;
 }
 
-/** Runs the README's start command with its `.env` file, on a free port, and waits until the application listens. */
-async function startInstance(command: string, environment: string): Promise<Instance> {
+/** Runs the README's start command on a free port, and waits until the application listens. */
+async function startInstance(command: string, project: string): Promise<Instance> {
   const port = await freePort();
-  const local = environment.replace('redis://localhost:6379', redisUrl).replace('PORT=3001', `PORT=${port}`);
-  writeFileSync(sandbox.path('shop/.env'), local);
-  const group = new ProcessGroup('sh', ['-c', command], { cwd: sandbox.path('shop'), env: USER_ENVIRONMENT });
+  const options = { cwd: sandbox.path(project), env: USER_ENVIRONMENT };
+  const group = new ProcessGroup('sh', ['-c', `PORT=${port} ${command}`], options);
   cleanups.push(() => group.stop('SIGKILL'));
 
   const url = `http://localhost:${port}`;

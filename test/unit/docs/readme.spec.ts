@@ -6,15 +6,15 @@ import { LockErrorCode, LockService } from '../../../lib/index.js';
 import { documentedStores } from '../../../tools/site/documented-stores.mjs';
 import { guaranteesTable, withGuarantees } from '../../../tools/site/guarantees-table.mjs';
 
-const READMES = { en: 'README.md', zh: 'README-zh-CN.md' } as const;
+const GUARANTEE_PAGES = { en: 'docs/concepts/which-lock.md', zh: 'docs/zh/which-lock.md' } as const;
 const read = (file: string): string => readFileSync(file, 'utf8');
 const stores = () => documentedStores((name) => import(`nestjs-distributed-lock/${name}`) as Promise<object>);
 
 it.each(['en', 'zh'] as const)(
   'shows the guarantees that the stores state (%s; npm run docs writes them)',
   async (language) => {
-    const readme = read(READMES[language]);
-    expect(readme).toBe(withGuarantees(readme, guaranteesTable(await stores(), language)));
+    const page = read(GUARANTEE_PAGES[language]);
+    expect(page).toBe(withGuarantees(page, guaranteesTable(await stores(), language)));
   },
 );
 
