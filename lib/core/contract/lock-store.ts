@@ -1,6 +1,6 @@
 /** The guarantees of a store, as returned by `LockService.guarantees()`. */
 export interface StoreGuarantees {
-  /** Whether the store itself verifies the owner token on renewal and release. */
+  /** Whether the store itself verifies the owner token on renewal and release. The conformance suite requires it. */
   readonly ownership: boolean;
   /**
    * The scope in which fencing tokens increase: across all keys (`global`), or within each key (`per-key`). `none`
@@ -9,7 +9,9 @@ export interface StoreGuarantees {
   readonly fencing: 'global' | 'per-key' | 'none';
   /** Whether a granted lock survives a failover to another node. */
   readonly survivesFailover: boolean;
-  /** Whether waiting processes acquire the key in arrival order. */
+  /**
+   * Whether waiting processes acquire the key in arrival order. No request overtakes them, even one that does not wait.
+   */
   readonly fifo: boolean;
   /**
    * The scope of mutual exclusion: one thread, one process, the processes of one host, or every process that can reach
@@ -39,6 +41,8 @@ export const HAND_OFF_BITS = 10n;
  * One rule covers all kinds: a request is granted if no earlier request is waiting, and the number of holders would not
  * exceed the `limit` of any of them. An exclusive lock is a single permit. Shared holders and permit holders exclude
  * each other, because one shared hold can represent many readers in a process.
+ *
+ * Each holder has a lease of its own. A store with several kinds needs a queue, or a busy one can starve the others.
  *
  * @experimental It can change in any release.
  */
@@ -92,9 +96,12 @@ export type QueueStatus =
  * @experimental It can change in any release.
  */
 export interface AcquireRequest {
-  /** A non-empty, well-formed string. Keys must be compared exactly, code unit by code unit. */
+  /**
+   * A non-empty, well-formed string. Keys must be compared exactly, code unit by code unit: they can be 10 kB long,
+   * contain any character including NUL, and differ only in case, trailing spaces or Unicode form.
+   */
   readonly key: string;
-  /** The owner token: 32 random lower-case hexadecimal digits, unique to this acquisition. */
+  /** The owner token: 32 random lower-case hexadecimal digits, unique to this acquisition and kept for its retries. */
   readonly owner: string;
   /** The label of the requesting process, which {@link LockStore.inspect} reports as the holder. */
   readonly label: string;
@@ -116,6 +123,9 @@ export interface AcquireRequest {
   /**
    * Reports the status during the wait, and must do so when the wait begins: a call with several keys then gives up
    * its later keys. The last status decides whether a timeout counts as contention or as an outage.
+   *
+   * Unless a status has just arrived, the engine inspects the key or polls again shortly before a wait ends. If the
+   * store has been silent for 250 ms by the end, the call fails with `LockUnavailableError`.
    */
   onStatus(status: QueueStatus): void;
 }
@@ -162,14 +172,14 @@ export interface StoreHold {
   /** The owner token of the request. */
   readonly owner: string;
   /**
-   * The fencing token: below 2^53, and greater than every earlier token of this key. `undefined` if the store issues
-   * none.
+   * The fencing token: above 0, below 2^53, and greater than every earlier token of this key, in any mode and however
+   * that hold ended. `undefined` if the store issues none.
    */
   readonly fence: bigint | undefined;
   /**
    * The time until which the lock is certainly valid, on the monotonic clock: the start of the request that acquired or
    * last renewed it, plus the lease time, minus drift (see `leaseDeadline()`). The store advances it with each renewal
-   * of the lease or the session.
+   * of the lease or the session. Read that start from `performance.now()` before the request is sent or queued.
    */
   readonly validUntil: number;
   /**
@@ -253,7 +263,7 @@ export function holdersOf(found: StoreInspection | undefined): readonly StoreHol
  * @experimental It can change in any release.
  */
 export interface ListRequest {
-  /** A prefix that the listed keys must start with. */
+  /** A prefix that the listed keys must start with. Like `exclude`, it is a literal string, not a pattern. */
   readonly prefix: string;
   /** A non-empty prefix of keys that are not listed, and do not count towards the limit. */
   readonly exclude?: string | undefined;
@@ -288,11 +298,13 @@ export type RetryListener = (cause: unknown, options?: { readonly tentative?: bo
  * The interface that a lock backend implements.
  *
  * For each key, the engine runs at most one exclusive acquisition at a time; shared and permit acquisitions can be
- * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome.
+ * concurrent. It renews leases in batches, and cleans up after requests with an unknown outcome. An expired lock counts
+ * as absent in every method.
  *
  * A store must apply a timeout to each request, so that no method hangs on a dead server. It may throw any error, such
  * as `LockStoreError`: the engine reports it as the `cause` of a `LockUnavailableError`. An error with
- * `retryable: false`, such as a wrong password, ends a wait immediately.
+ * `retryable: false`, such as a wrong password, ends a wait or the start-up immediately. A malformed result counts as
+ * an outage.
  *
  * @experimental Its members are the API for store authors, and can change in any release. Passing a store of this
  *   package to the module is stable.
@@ -310,8 +322,8 @@ export interface LockStore {
   /** The kinds of {@link LockMode} that the store supports. */
   readonly modes: readonly LockMode['kind'][];
   /**
-   * The `ttl` of a lock that sets none, in ms, if a failover of the server can outlast the usual default. It is read
-   * for each call, so `open()` may change it.
+   * The `ttl` of a lock that sets none, in ms. If a failover of the server can outlast 20 s, set it to twice that
+   * failover's length. It is read for each call, so `open()` may change it.
    */
   readonly defaultTtl?: number | undefined;
   /**
@@ -319,11 +331,21 @@ export interface LockStore {
    * without. A call whose `wait` ends before its reply gets that much more time, once.
    */
   readonly replyDelay?: number | undefined;
-  /** For a store whose locks end with a session: whether `minHold` and claims are allowed, which can end early. */
+  /**
+   * For a store whose locks end with a session: whether `minHold` and the claims of jobs are allowed, which can end
+   * early.
+   */
   readonly allowDataLoss?: boolean | undefined;
-  /** Whether ordinary restarts can erase a lease. Durable jobs, which keep their progress in one, are then refused. */
+  /**
+   * Whether ordinary restarts can erase a lease. Durable jobs are then refused, because they keep their progress in the
+   * label of a lease that can last for years. They also need {@link transfer}, and an {@link inspect} that returns the
+   * owner and 255 characters of the label.
+   */
   readonly isVolatile?: boolean | undefined;
-  /** Whether a holder in another process hears of a forced release at once, and not only at its next renewal. */
+  /**
+   * Whether a holder in another process hears of a forced release at once, through {@link onEviction}. Otherwise it
+   * does at its next renewal, or when the engine inspects a key for which calls wait in the holder's process.
+   */
   readonly notifiesHolders?: boolean | undefined;
 
   /** Warnings from `open()` about the state of the server, each with its fix. The module logs them at start-up. */
@@ -348,8 +370,8 @@ export interface LockStore {
   open(onRetry?: RetryListener): Promise<void>;
 
   /**
-   * Acquires a key. A repeated call with the same owner must find a grant whose reply was lost, and keep its position
-   * in the queue.
+   * Acquires a key. A repeated call with the same owner must keep its position in the queue, and must find a grant
+   * whose reply was lost: it succeeds with the same fencing token, and one release frees the key.
    *
    * The store may return a hold that was granted after `signal` aborted; the engine releases it. A rejection means that
    * the outcome is unknown. The engine then calls {@link abandon}, which must take effect after every request that this
@@ -358,13 +380,17 @@ export interface LockStore {
   acquire(request: AcquireRequest): Promise<AcquireResult>;
 
   /**
-   * Ensures that the owner neither holds the key nor is queued for it. Idempotent. Rejects if the outcome is unknown.
+   * Ensures that the owner neither holds the key nor is queued for it. Idempotent. Rejects if the outcome is unknown;
+   * the engine then retries. It runs at most 32 of these calls at a time.
    */
   abandon(key: string, owner: string): Promise<void>;
 
   /**
    * Renews leases, and returns their outcomes in the same order. Stores that keep locks alive with a session omit this
    * method, and advance {@link StoreHold.validUntil} themselves.
+   *
+   * A renewal sets the expiry, so it can also shorten a lease. Only the outcome `renewed` updates `validUntil`. The
+   * engine sends one renewal per hold at a time, and assumes that one without a reply can still arrive later.
    */
   renew?(requests: readonly RenewRequest[]): Promise<RenewOutcome[]>;
 
@@ -382,7 +408,7 @@ export interface LockStore {
   /** Returns the holders of a key, or `undefined` if it is free. */
   inspect(key: string): Promise<StoreInspection | undefined>;
 
-  /** Lists the keys that are currently held, in any order. Omitted if the store cannot list keys. */
+  /** Lists the keys that are currently held, in any order. Without this method, `LockService.list()` throws. */
   list?(request: ListRequest): Promise<ListedKey[]>;
 
   /**
@@ -395,7 +421,7 @@ export interface LockStore {
 
   /**
    * Closes the connections that the store opened itself, but not clients that the application passed in. Leases remain
-   * until they expire.
+   * until they expire, and pending waits reject. Idempotent, and works without {@link open}.
    *
    * @param options with `keepHolds`, a session store should let sessions that hold a key expire instead of ending them.
    *   A store may ignore it.

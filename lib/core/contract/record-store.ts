@@ -8,7 +8,8 @@ import type { RetryListener } from './lock-store.js';
 export type RecordState =
   /**
    * No record existed, and the caller now holds the key. A store that can tell sets `isTakeover` if it has replaced the
-   * expired lease of another run, which may have had its effect.
+   * expired lease of another run, which may have had its effect. Without that, the repeat of a crashed call emits no
+   * `possibleDuplicate`.
    */
   | { readonly state: 'acquired'; readonly isTakeover?: boolean }
   /** Another run holds the key and has not completed. */
@@ -72,7 +73,8 @@ export interface RecordStore {
   extend(key: string, owner: string, lockTtl: number): Promise<boolean>;
   /**
    * Returns the unexpired record of `key` as {@link acquire} would, but changes nothing. Only
-   * `IdempotencyService.inspect()` and `forget()` need this method and the next.
+   * `IdempotencyService.inspect()` and `forget()` need this method and the next, and throw `LockOptionsError` without
+   * them.
    */
   inspect?(key: string): Promise<Exclude<RecordState, { readonly state: 'acquired' }> | undefined>;
   /**
