@@ -1,4 +1,4 @@
-// Causes each symptom of the troubleshooting page, and compares what is printed with the lines that the page quotes.
+// Causes the symptoms of the troubleshooting page, and compares what is printed with the lines that are expected.
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   ConsoleLogger,
@@ -16,6 +16,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Redis } from 'ioredis';
 import { once } from 'node:events';
+import { globSync, readFileSync } from 'node:fs';
 import { request as httpRequest } from 'node:http';
 import pg from 'pg';
 import { from, mergeMap, race, throwError } from 'rxjs';
@@ -190,7 +191,7 @@ async function startJob(decorators: readonly MethodDecorator[], instances = 1, w
 const nightlyExport = () => [NIGHTLY, OnOneInstance('nightly-export')];
 const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 
-/** Pairs of a pattern that selects quoted lines, and the scenario that must print them. */
+/** Pairs of a pattern that selects expected lines, and the scenario that must print them. */
 const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   [
     /a transaction of/,
@@ -563,10 +564,71 @@ const SCENARIOS: readonly (readonly [RegExp, () => unknown])[] = [
   ],
 ];
 
+/** Lines that the page quotes only in part, or not at all. An ellipsis stands for any text. */
+const OTHER_LINES = [
+  '{"statusCode":423,"message":"Locked"}',
+  'WARN [LockModule] "order:7" was not locked within 5002 ms: a transaction of web-1:4711 keeps it until its commit. …',
+  '{"statusCode":503,"message":"Service Unavailable"}',
+  'WARN [LockModule] "order:7" was not locked: the store "default" is unavailable: redis at localhost:6379 is not reachable …',
+  'WARN [IdempotencyModule] The call for "refund:7" did not run: the record store (redis) failed: …',
+  'WARN [LockModule] The shutdown refused 1 waiting call(s). Raise shutdownTimeout of LockModule to let them run.',
+  'WARN [LockModule] "order:7" was not locked: the store "default" is unavailable: … OOM command not allowed …',
+  'WARN [LockModule] "order:7" was not locked: the store "default" is unavailable: … within 4000 ms',
+  'WARN [LockModule] The store "default": redis at localhost:6379: … Notifications do not arrive, … (maxclients), …',
+  'ERROR [ExceptionsHandler] LockReentrancyError: "order:7" is already held by this call chain. …',
+  'WARN [LockInterceptor] OrdersController.pay failed after its caller had gone: "order:7" is locked by web-1:4711; gave up after 5002 ms',
+  '{"statusCode":409,"message":"A request with this idempotency key is still being processed"}',
+  'WARN [IdempotencyModule] @Idempotent(\'refund:<orderId>\') on RefundsController.refund, key "refund:7": repeated calls will fail, because the outcome cannot be replayed: …',
+  '{"statusCode":422,"message":"This idempotency key was already used with a different request"}',
+  'WARN [IdempotencyModule] … "refund:7": the lease expired or was deleted, so another call with the same key may have run too.',
+  'WARN [IdempotencyModule] … "refund:7": the call has not ended within maxHold (… ms), so its key is free, and a repeated call may run too.',
+  'ERROR [LockModule] The store "default" (redis) could not be opened. The start-up retries for another 30 s (startupTimeout): … connect ECONNREFUSED …',
+  'Nest can\'t resolve dependencies of the OrderService. … "Symbol(LockModule is missing. …',
+  'LockKeyError: @DistributedLock(\'order:<orderId>\') on OrderService.pay: the method has no parameter "orderId" for <orderId>; available: <id>. …',
+  'LockStoreError: redis at localhost:6379: WRONGPASS invalid username-password pair …',
+  'LockOptionsError: postgresStore: cannot find … and CREATE failed: permission denied for schema public. In a migration, run the statements of …',
+  'LockOptionsError: redisRecords: redis at localhost:6379 has neither an append-only file nor a replica, so a crash of the server loses the latest records, …',
+  'LockShutdownError: The application is shutting down, so the call for "order:7" was ended',
+  "LockOptionsError: @DistributedLock('order:<orderId>') on OrderService.pay: this object is not a provider of an application that imports LockModule.forRoot(). …",
+  'LOG [LockModule] The job "nightly-export" is declared to run at "0 3 * * *" in the time zone UTC.',
+  'DEBUG [LockModule] Skipped the job "nightly-export": web-1:4711 has claimed this tick.',
+  'WARN [LockModule] ScheduleModule is missing, so nothing runs InvoiceJobs.exportInvoices on schedule. …',
+  'WARN [LockModule] Skipped the job "nightly-export": a run is still in progress on web-1:4711. …',
+  'WARN [LockModule] Skipped the job "nightly-export": the application is shutting down. Its ticks run only if another instance is up.',
+  'ERROR [Scheduler] LockUnavailableError: …',
+  'WARN [LockModule] Skipped the job "nightly-export": this instance reached the tick more than maxDelay after its scheduled time.',
+  'JOB             LAST TICK                 INSTANCE',
+  'nightly-export  2030-01-01T03:00:00.000Z  web-1:4711',
+  'WARN [LockModule] The shutdown did not wait for the end of the job "nightly-export". Raise shutdownTimeout of LockModule.',
+  "LockOptionsError: @DistributedLock('report') on InvoiceJobs.exportInvoices: the method is scheduled, so every instance would run each tick, one after the other. For one run per tick, add @OnOneInstance('report:InvoiceJobs.exportInvoices') above the lock, and keep the lock, so that runs do not overlap. …",
+  'LOG [LockModule] The job "nightly-export" is declared to run at "0 3 * * *" in the time zone of this process, …',
+  'ERROR [Scheduler] LockContendedError: "report" is locked by web-1:4711; gave up after 5002 ms',
+  'ERROR [LockModule] The lock on "order:7" is no longer held: its lease has expired: redis at localhost:6379 is not reachable …',
+  'ERROR [LockModule] The lock on "order:7" is no longer held: its store no longer has it: …',
+  'ERROR [LockModule] The lock on "order:7" is no longer held: the store no longer had it when it was released (after 120 ms)',
+  'ERROR [LockModule] The lock on "order:7" is no longer held: it was held for longer than maxHold (60000 ms) (after 60001 ms)',
+  'ERROR [LockModule] The lock on "order:7" is no longer held: the application shut down while it was held (after 19400 ms)',
+  'LOG [LockModule] The store "default" is open: redis, localhost:6379, database 0, prefix "lock". Its locks may be lost in a failover of the servers.',
+  'LOG [IdempotencyModule] The record store "default" is open: redis, localhost:6379, database 0, prefix "idempotency".',
+  'LOG [LockModule] The store "default" is open: memory. Its locks are visible to this thread only.',
+  'WARN [LockModule] Locking is disabled (enabled: false): …',
+  '"order:7" is free.',
+  'The store is: redis, localhost:6379, database 0, prefix "lock". …',
+  'WARN [LockInterceptor] … still holds "order:7", although its request to OrdersController.pay ended over 30000 ms ago. …',
+];
+
 const quoted = quotedBy('docs/troubleshooting.md');
+const expected = [...quoted, ...OTHER_LINES];
+
+/** Returns the texts to search the log for, which are the code in the first column of the tables below `heading`. */
+function searchTextsOf(page: string, heading = ''): string[] {
+  const text = readFileSync(page, 'utf8');
+  const cells = text.slice(text.indexOf(heading)).match(/^\| `[^|]+/gm) ?? [];
+  return cells.flatMap((cell) => [...cell.matchAll(/`(.+?)`/g)].map(([, code]) => code!));
+}
 
 describe('the package prints', () => {
-  it.each([...new Set(quoted)])('%s', async (line) => {
+  it.each(expected)('%s', async (line) => {
     const scenarios = SCENARIOS.filter(([part]) => part.test(line));
     expect(scenarios).toHaveLength(1);
     await scenarios[0]![1]();
@@ -580,10 +642,24 @@ it('an instance does not start while Redis is full', async () => {
   await expect(startLocks({ store: redisStore({ url: redis.url }), startupTimeout: 0 })).rejects.toThrow('OOM');
 });
 
-it('every scenario belongs to a quoted line', () => {
-  expect(SCENARIOS.map(([part]) => part).filter((part) => !quoted.some((line) => part.test(line)))).toEqual([]);
+it('every scenario belongs to an expected line', () => {
+  expect(SCENARIOS.map(([part]) => part).filter((part) => !expected.some((line) => part.test(line)))).toEqual([]);
+});
+
+it('the texts that the pages tell to search for are parts of messages', () => {
+  const texts = [
+    ...searchTextsOf('docs/troubleshooting.md'),
+    ...searchTextsOf('docs/guides/production.md', '## Alerts'),
+  ];
+  const ofRedis = 'max number of clients reached';
+  const messages = [ofRedis, ...expected, ...globSync('lib/**/*.ts').map((file) => readFileSync(file, 'utf8'))].join(
+    '\n',
+  );
+  expect(texts.length).toBeGreaterThan(20);
+  expect(texts.filter((text) => !messages.includes(text))).toEqual([]);
 });
 
 it('the Chinese page quotes the same lines', () => {
   expect(quotedBy('docs/zh/troubleshooting.md')).toEqual(quoted);
+  expect(searchTextsOf('docs/zh/troubleshooting.md')).toEqual(searchTextsOf('docs/troubleshooting.md'));
 });
