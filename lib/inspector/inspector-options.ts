@@ -13,6 +13,13 @@ export type InspectorGuard = Type<CanActivate> | CanActivate;
 export interface LockInspectorOptions {
   /**
    * Whether the page shows keys, which may contain personal data, instead of templates such as `order:<orderId>`.
+   *
+   * While keys are hidden, a lock without a known template is shown as an opaque hash. So are names that are supplied
+   * at run time, such as the key of a `campaign()` or a `runJob()`, or a `template` without a placeholder. The search
+   * takes the start of a template or a complete key, and neither it nor the order of the rows reveals a part of a key.
+   *
+   * The page never shows owner tokens, or the addresses and passwords of stores.
+   *
    * @default false
    */
   readonly showKeys?: boolean;
@@ -25,11 +32,18 @@ export interface LockInspectorOptions {
  * @experimental It can change in any release.
  */
 export interface InspectorRoute {
-  /** The path of the page, after the application's global prefix. @default 'locks' */
+  /**
+   * The path of the page, after the application's global prefix. The page also works behind a proxy that adds a prefix.
+   *
+   * @default 'locks'
+   */
   readonly path?: string;
   /**
    * The guard or guards that control access to the page. If a global guard or a proxy already admits only operators,
-   * pass `{ canActivate: () => true }`.
+   * pass `{ canActivate: () => true }`. A guard that admits every signed-in user is not enough.
+   *
+   * Browsers send cookies and Basic credentials automatically, but not bearer tokens. The log of a release names the
+   * `username`, `email`, `name`, `sub` or `id` of `request.user`, if the guard sets it.
    */
   readonly guard: InspectorGuard | readonly InspectorGuard[];
   /** The modules that export the guard's dependencies. */

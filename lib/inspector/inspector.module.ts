@@ -52,7 +52,23 @@ const ConfigurableModule: Type<object> & {
 
 /**
  * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
- * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
+ * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module. It works on
+ * Express, Fastify and `@nestjs/platform-node`.
+ *
+ * The page lists up to 10,000 locks, 100 at a time. A search prefix can end with `*`. If the store cannot list its
+ * keys, as with Redlock, enter a complete key. A key with invisible characters is shown as a JSON string, and any key
+ * can be typed in that form. If a refresh fails, the last rows stay in grey, and cannot be released.
+ *
+ * It lists the jobs that the serving instance schedules, up to 100 jobs of `runJob()`, and up to 100 elections of
+ * `campaign()`. The claim of a job cannot be released. A backlog is counted up to 100 ticks, and is only a minimum if
+ * the instance does not know the job's schedule. Locks whose template is missing, hidden, or beyond the first 200 in a
+ * minute are counted as "Other locks".
+ *
+ * A refresh lists the store once, which on Redis is one `SCAN` of the database, and reads the progress and the backlog
+ * of each durable job. Each instance caches the results for at least a second, so more viewers add little load.
+ *
+ * After a forced release, the holder's process can refuse calls with `wait: 0` until it learns of the release. If a
+ * call there wants the key, that takes about a second on any store, or longer if more than 50 keys are contended.
  *
  * @experimental It can change in any release.
  */

@@ -8,14 +8,18 @@ import { readOptions, rules, type RulesFor } from '../options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
 export interface LockHolder {
-  /** The label of the holding process: its `instance` option, or its host name and process id. */
+  /**
+   * The label of the holding process: its `instance` option, or its host name and process id. Redlock does not report
+   * it when it shares the keys of the `redlock` package.
+   */
   readonly holder: string | undefined;
-  /** The time since the lock was acquired, in milliseconds. */
+  /** The time since the lock was acquired, in milliseconds. etcd, ZooKeeper and Redlock do not report it. */
   readonly age: number | undefined;
-  /** The time until the lease expires unless it is renewed, in milliseconds. */
+  /** The time until the lease expires unless it is renewed, in milliseconds. ZooKeeper does not report it. */
   readonly remaining: number | undefined;
   /**
    * The fencing token that the store granted. After local hand-offs, the current holder's token is slightly greater.
+   * PostgreSQL and Redlock do not report it.
    */
   readonly fencingToken: bigint | undefined;
 }
@@ -26,8 +30,8 @@ export interface LockInspection extends LockHolder {
   /** The name of the store in the module. */
   readonly store: string;
   /**
-   * The number of requests in the store's queue, if the store reports it. A process has one for all of its exclusive
-   * calls, and none while it holds the key itself.
+   * The number of requests in the store's queue, which Redlock does not report. A process has one for all of its
+   * exclusive calls, and none while it holds the key itself, so calls can be waiting even if this is 0.
    */
   readonly waiters: number | undefined;
   /** The number of callers in this process that are waiting for the key. */

@@ -9,9 +9,26 @@ import { LockSpans, type OpenTelemetryApi } from './lock-spans.js';
 
 /** The options of {@link openTelemetry}. Providers are typed structurally, so no OpenTelemetry types are required. */
 export interface OpenTelemetryOptions {
-  /** Whether to create spans for waits and holds. Default `true`. */
+  /**
+   * Whether to create spans for waits and holds, such as `lock.wait order:<orderId>`. Default `true`.
+   *
+   * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or `refused` for any other end, such as a
+   * cancellation or a shutdown. An outage sets `error.type`, and records the code of its cause, such as `ECONNREFUSED`.
+   *
+   * `lock.hold` lasts until the store confirms the release or the lock is lost. Its outcome is `released` or `lost`,
+   * and a loss adds the event `lock.lost`. It is the parent of the spans that the locked code creates, except under a
+   * lock from `acquire()`.
+   *
+   * The requests of a waiting call belong to the caller's trace, so call `campaign()` outside any span.
+   */
   readonly spans?: boolean;
-  /** Whether to record metrics. Default `true`. */
+  /**
+   * Whether to record metrics. Default `true`.
+   *
+   * The outcome of a wait is `acquired`, `contended` or `unavailable`, and that of a hold is `released` or `lost`. The
+   * outcome of an idempotent call is the name of its event. The counters of failures start at zero when a process first
+   * acquires a lock of a template, or first reports a call of an operation.
+   */
   readonly metrics?: boolean;
   /** The tracer provider. Default: the global provider. */
   readonly tracerProvider?: { getTracer(name: string): unknown };
@@ -47,9 +64,9 @@ const installed = optionalPackage(
 /**
  * Enables metrics and spans for all locks: `LockModule.forRoot({ telemetry: openTelemetry() })`. They contain the key
  * template, such as `order:<orderId>`, never the key. Start the SDK before the application, because the meter provider
- * is resolved at start-up.
+ * is resolved at start-up: `node --import ./telemetry.js dist/main.js`.
  *
- * The same value enables the counters of `IdempotencyModule`, which are experimental.
+ * The same value enables the counters of `IdempotencyModule`, which are experimental. That module has no spans.
  *
  * @throws LockOptionsError when an option is invalid, or at start-up when `@opentelemetry/api` is not installed
  */

@@ -9,7 +9,10 @@ import { show } from '../../utils/show.js';
 export interface LockHealthOptions {
   /** The name of the store to check. Default: all stores. */
   readonly store?: string;
-  /** The time that each store has to respond, at least 1 ms. Default 1 s. */
+  /**
+   * The time that each store has to respond, at least 1 ms. Default 1 s. It does not follow the store's
+   * `commandTimeout`, so raise both together.
+   */
   readonly timeout?: Duration;
 }
 
@@ -59,6 +62,9 @@ export class LockHealthIndicator {
   /**
    * Checks one store, or all stores concurrently. A store that is down is reported in the result, except with Terminus
    * 10, which expects a `HealthCheckError` to be thrown.
+   *
+   * The check acquires no lock, and only reads from the lock stores. It stays `up` when a store refuses writes, as a
+   * full Redis does, and when the record store of `IdempotencyModule` is down.
    *
    * @param key the name of the result in the health report
    * @throws LockOptionsError for an unknown option, or for an unknown store while locking is enabled

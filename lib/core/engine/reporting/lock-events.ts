@@ -8,12 +8,20 @@ export interface LockEventSubject {
   readonly store: string;
   /**
    * The template that the key was built from, such as `order:<orderId>`. Use it for metric labels instead of the key,
-   * which may be sensitive and has unbounded cardinality.
+   * which may be sensitive and has unbounded cardinality. For `campaign()`, it defaults to the key.
    */
   readonly template: string | undefined;
 }
 
-/** The payload of each lock event, by name. Durations (`waited`, `held`, `duration` and so on) are in milliseconds. */
+/**
+ * The payload of each lock event, by name. Durations (`waited`, `held`, `duration` and so on) are in milliseconds.
+ *
+ * Listeners run in the async context of the call, as do those of `lock.signal`. A wait that is cancelled by its
+ * `signal`, by `abortOnDisconnect` or by a shutdown emits no event.
+ *
+ * Each event is also published on a channel of `node:diagnostics_channel`, whose name is in kebab case, such as
+ * `nestjs-distributed-lock:leadership-acquired`.
+ */
 export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
   acquired: LockEventSubject & { readonly waited: number; readonly handedOff: boolean };
@@ -85,14 +93,22 @@ export interface LockEvents {
     readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'shutdown';
     readonly holder?: string | undefined;
   };
-  /** A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace. */
+  /**
+   * A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace.
+   *
+   * The stores open before `LockService` exists, so its `on()` misses this event and `storeWarning` at start-up. To
+   * receive them, subscribe to their diagnostics channels before `NestFactory.create()`.
+   */
   storeOpened: {
     readonly store: string;
     readonly backend: string;
     readonly description: string | undefined;
     readonly guarantees: StoreGuarantees;
   };
-  /** A store reported a problem, such as a server setting under which locks can be lost. */
+  /**
+   * A store reported a problem that fails no call: a server setting under which locks can be lost, or repeated failures
+   * of its clean-up or of a wait without a deadline.
+   */
   storeWarning: { readonly store: string; readonly warning: string };
 }
 
