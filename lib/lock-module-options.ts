@@ -50,16 +50,29 @@ export interface LockModuleOptions extends Omit<
   /**
    * Declares that the locks of this module have no key in common with those of another `LockModule.forRoot()` in the
    * application. Otherwise both must have the same stores. Default `false`.
+   *
+   * Each `forRoot()` creates its own `LockService`. With a `@LeaderElection` provider, a second one always fails the
+   * start-up, because each module would elect a leader.
    */
   readonly independent?: boolean;
   /**
    * How long the start-up retries a store that is unreachable or not ready. The first failure after that time ends
    * the start-up, so with `0` nothing is retried. A wrong password, database or option never is. Default 30 s.
+   *
+   * The module logs an error as soon as it knows the cause, and then every few seconds, even with Nest's `bufferLogs`.
+   * It logs nothing if one server of a cluster is down but the others work.
+   *
+   * `0` suits tests: a refused connection is then reported within about a second. A server that does not respond is
+   * reported after the store's `connectTimeout`, and so is any failure of a ZooKeeper client that you pass in. Start-up
+   * code that blocks the event loop for longer than `connectTimeout` also fails an attempt.
    */
   readonly startupTimeout?: Duration;
   /**
    * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
    * unreachable. `IdempotencyModule` has the same option for its record stores. Default `false`.
+   *
+   * A wrong password is then noticed only at the first call, which also logs that the store is open. A script that only
+   * generates Swagger needs this option, or `{ preview: true }` in `NestFactory.create()`, to run without the store.
    */
   readonly lazyConnect?: boolean;
   /**
@@ -79,13 +92,16 @@ export interface LockModuleOptions extends Omit<
      * (no hand-off) to 1023. Default 100.
      */
     readonly max?: number;
-    /** The period after the store granted a lease during which it may be handed off. Default 25 ms. */
+    /** The period after the store granted a lease or a permit during which it may be handed off. Default 25 ms. */
     readonly time?: Duration;
   };
   /**
    * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait of a locked handler. It also
    * aborts `lock.signal` of the handler and of the decorated methods that it calls, which still hold their locks until
    * they end. It does not apply to the handlers of a microservice that have no interceptor. Default `false`.
+   *
+   * Unlike the decorator's option, it does not cancel the wait of a locked service, whose caller may already have done
+   * a part of the work.
    */
   readonly abortOnDisconnect?: boolean;
   /**
@@ -106,12 +122,19 @@ export interface LockModuleOptions extends Omit<
 
 /** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
 export interface LockModuleExtras {
-  /** Whether the module is global, so that other modules can use locks without importing it. Default `true`. */
+  /**
+   * Whether the module is global, so that other modules can use locks without importing it. Default `true`.
+   *
+   * With `false`, keep the result of `forRoot()` in a constant, and import that into each module that uses locks.
+   */
   readonly isGlobal?: boolean;
   /**
    * Whether `LockInterceptor` wraps every handler. Handlers without a lock decorator then get `Retry-After` and
    * the error format of their transport, and the services that they call can use `<ctx.…>` keys and
    * `abortOnDisconnect`. This slows every request. Default `false`.
+   *
+   * Like any global interceptor, it does not apply to gateways, and applies to a microservice from
+   * `connectMicroservice()` only with `inheritAppConfig: true`.
    */
   readonly interceptor?: boolean;
 }

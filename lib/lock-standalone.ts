@@ -28,6 +28,8 @@ export interface StandaloneLockService extends LockService, AsyncDisposable {
 /**
  * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores.
  *
+ * Decorators do not use this service: they require `LockModule`.
+ *
  * @throws LockOptionsError if an option is invalid
  * @throws LockStoreError if a store cannot be opened within `startupTimeout`, unless `lazyConnect` is set
  * @example

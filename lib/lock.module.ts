@@ -118,6 +118,11 @@ function storesByName({ engine, defaults }: LockRuntime): Map<string, AnyNamedSt
  *
  * The module opens its stores before any provider that injects `LockService` is created. It grants locks throughout the
  * shutdown, and closes its stores after the application's last hook.
+ *
+ * An object from `useFactory` or `useValue` can use its locks from `onModuleInit()` on, if its application has only one
+ * `LockModule`. A test must close each application before it starts the next, or such an object can use the locks of
+ * the wrong one. Register a request-scoped or transient factory under its class, so that the module recognizes its
+ * objects.
  */
 @Module({
   providers: [
@@ -142,6 +147,10 @@ export class LockModule extends definition.ConfigurableModuleClass {
 
   /**
    * Configures the module with options from a factory, which can inject providers such as `ConfigService`.
+   *
+   * The locks do not exist while the factory runs, so it must not call a locked method. It cannot inject a
+   * request-scoped provider, or one that injects `LockService`. The latter is a circular dependency, for which Nest 10
+   * and 11 print no error.
    *
    * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
    */

@@ -67,6 +67,10 @@ export class LockService {
    * must release it, or detach it again. The lock gets a new lease and a larger fencing token. The call does not wait:
    * it sends one request for each key.
    *
+   * After `LockUnavailableError`, try the same handle again: it succeeds, or throws `LockLostError`. If the first of
+   * several keys is lost, the others stay taken until they expire, because a concurrent call may be resuming them. A
+   * failover that loses recent writes can undo this call, and the handle is then valid again.
+   *
    * @throws LockLostError if the lock has expired or was released, if the handle was already resumed, or if
    *   release 0.1.0 locked an ID only in upper case
    * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is
@@ -82,6 +86,10 @@ export class LockService {
    * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not
    * change the body's result or error, unless `onLost` is `'throw'`. In a transaction, an exclusive lock lasts until
    * the commit or rollback.
+   *
+   * If the store does not reply to the release, the result is returned once that request has timed out.
+   *
+   * With `onContended: 'skip'`, a skipped call counts as done for an idempotent call around it.
    *
    * @throws LockContendedError if another owner holds a key for longer than `wait` (see `onContended`)
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
@@ -188,6 +196,8 @@ export class LockService {
    * Lists the keys that are currently held, in no particular order, and at most `limit` of them (default 100). The
    * claims of jobs are not locks, and are not listed. Some stores truncate keys to 1,000 characters.
    *
+   * It may examine every held key, so keep it out of the request path. Redlock does not support it.
+   *
    * @throws LockOptionsError if the store cannot list its keys
    * @throws LockUnavailableError if the store fails or does not reply
    */
@@ -199,6 +209,9 @@ export class LockService {
   /**
    * Releases a key regardless of who holds it. This is for an operator who knows that the holder is gone. A holder that
    * is still running learns of the loss by its next renewal.
+   *
+   * Until then, that holder can still pass the lock to callers in its process. Their fencing tokens are smaller than
+   * the new holder's, unless they lock further keys. A `minHold` does not end on the instance that began it.
    *
    * @returns whether the key was held
    * @throws LockUnavailableError if the store fails or does not reply

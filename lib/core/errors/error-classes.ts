@@ -6,6 +6,9 @@ export class LockContendedError extends LockException {
   /**
    * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it
    * estimates the rest of that time. Otherwise it is 1, because the holder may release at any moment.
+   *
+   * Another instance estimates it from the holder's lease and its own `minHold`, so use the same `minHold` wherever the
+   * key is locked. The estimate can be too short while the method is still running.
    */
   override readonly retryAfter: number;
   /** The label of the process that holds the lock, if the store reports it. */
@@ -46,6 +49,9 @@ export class LockContendedError extends LockException {
 /**
  * The store did not respond or returned an error, so the state of the key is unknown. `cause` holds the underlying
  * error. HTTP status 503.
+ *
+ * A call can get its turn just before `wait` ends, and have no reply yet. It fails with `LockContendedError` instead if
+ * its key was known to be taken, and the store has been replying promptly.
  */
 export class LockUnavailableError extends LockException {
   readonly code = LockErrorCode.Unavailable;
@@ -97,7 +103,12 @@ export class LockStoreError extends PlainLockError {
   }
 }
 
-/** The lock ended before its holder released it, so another owner may now hold the key. */
+/**
+ * The lock ended before its holder released it, so another owner may now hold the key.
+ *
+ * `lock.throwIfLost()` throws it, and it is the `reason` of `lock.signal`. If the renewals have failed, `cause` is the
+ * store's last error. A call with several keys, or a reentrant one, can fail with it before its callback runs.
+ */
 export class LockLostError extends PlainLockError {
   readonly code = LockErrorCode.Lost;
   /** The callback's return value, if `onLost: 'throw'` replaced it with this error. */
@@ -118,6 +129,9 @@ export class LockLostError extends PlainLockError {
 /**
  * The key is invalid, has more than 2,048 characters or could not be derived from the arguments, or a call has more
  * than 1,000 keys. Nothing was locked, and the callback did not run.
+ *
+ * A route responds to an error in its own key with 400, and logs the reason the first time, in case the template has a
+ * mistake.
  */
 export class LockKeyError extends PlainLockError {
   readonly code = LockErrorCode.Key;
@@ -170,6 +184,8 @@ export class LockShutdownError extends LockException {
 /**
  * The resource rejected the fencing token, usually because a later holder has read the resource. Nothing was
  * written. HTTP status 409.
+ *
+ * The other causes are a write without a preceding `read()`, and a missing row. `detail` says which it was.
  */
 export class LockFencedError extends LockException {
   readonly code = LockErrorCode.Fenced;

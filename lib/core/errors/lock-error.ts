@@ -68,7 +68,13 @@ export abstract class LockException extends HttpException implements LockError {
     this.stack = String(this.stack).replace(/^.*/, () => this.toString());
   }
 
-  /** The fields that are safe to send besides the message. GraphQL servers add them to the error in their response. */
+  /**
+   * The fields that are safe to send besides the message. GraphQL servers add them to the error in their response.
+   *
+   * From version 14.2, `@nestjs/apollo` adds `status`, and replaces the `code` of a 423 with `INTERNAL_SERVER_ERROR`.
+   * To keep the code, set `autoTransformHttpErrors: false` in `GraphQLModule`, which also applies to your own
+   * exceptions.
+   */
   get extensions(): { readonly code: LockErrorCode; readonly retryAfter?: number } {
     const { code, retryAfter } = this;
     return retryAfter === undefined ? { code } : { code, retryAfter };

@@ -92,7 +92,12 @@ export function checkKeys(keys: unknown, callSite: string): readonly string[] {
   return checked;
 }
 
-/** The types of value that can be interpolated into a key. The object is a BSON `ObjectId` or `UUID`. */
+/**
+ * The types of value that can be interpolated into a key. The object is a BSON `ObjectId` or `UUID`.
+ *
+ * Such an ID gives the same key as its hex string. For any other object, use the property that identifies it, and for a
+ * date, its `toISOString()`.
+ */
 export type KeyValue = string | number | bigint | boolean | { readonly _bsontype: string; toHexString(): string };
 
 /** Validates and escapes one value for use in a key. */
@@ -198,6 +203,13 @@ function percentEscape(character: string): string {
 /**
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as
  * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide.
+ *
+ * A value has its `:`, `%`, `<`, `{` and control characters percent-escaped, and also the character that follows it in
+ * the template. A key with an unresolved placeholder, such as `'order:<id>'` in plain quotes, is refused by
+ * `LockService`.
+ *
+ * However a key was built, each UUID with hyphens and each run of exactly 24 or 32 hexadecimal digits is locked in
+ * lower case. Put a `:` before and after such an ID: directly after `cache`, the `e` would count as one of its digits.
  *
  * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN`, an unsafe integer or not a {@link KeyValue}, if
  *   the escaped key has more than 2,048 characters, if two values have no separator, if a segment is empty, or if

@@ -6,6 +6,17 @@ import { fallsBackToDefault, warnOfUnit } from './units.js';
 /**
  * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
  * milliseconds. On a module, a store or a decorator, a number that may be meant as seconds, such as 30, is refused.
+ *
+ * These numbers may be meant as seconds, also as strings from an environment variable:
+ *
+ * - those from 1 to 999, or from 1 to 99 for `wait`, `commandTimeout` and `connectTimeout`
+ * - those that are round only as seconds, such as 1800, 3600 and 86400
+ * - any `retain` on a module, a store or a decorator
+ *
+ * The interval at which a store polls is exempt. So is a single call, which may compute its durations, as in
+ * `deadline - Date.now()`. There, such a number counts as milliseconds, and the process warns once if it can end a lock
+ * or a record early. A longer default replaces it for `lockTtl`, for the `ttl` of a renewed lock, and for a `retain`
+ * that is a multiple of 60.
  */
 export type Duration = number | (string & {}) | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 

@@ -16,21 +16,36 @@ export interface AcquireOptions {
    * The lock mode. `exclusive` admits one holder at a time. `shared` admits any number of shared holders but no
    * exclusive one, as in a read-write lock. Waiters are served in arrival order. Cannot be combined with `permits`.
    * Default `exclusive`.
+   *
+   * Readers in one process with the same `ttl` and `renew` share one lease if they wait together, or arrive within
+   * `handOff.time` of its grant. That lease counts as one holder, also in `inspect()`.
    */
   readonly mode?: 'exclusive' | 'shared';
   /**
    * The maximum number of concurrent holders, which makes the key a semaphore. All users of the key should set the same
    * number. Default 1.
+   *
+   * If callers set different numbers, the smaller one applies while any of its holders has the key.
+   *
+   * Each change to a semaphore or a shared lock reads all holders of the key, so a few hundred holders are practical,
+   * but thousands are not. On PostgreSQL and MySQL, even a wait that times out costs several statements. If such waits
+   * fill the store's pool, other locks slow down, and some calls fail with `LockUnavailableError`: raise
+   * `maxConnections`.
    */
   readonly permits?: number;
   /**
    * The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s, or more on a
    * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
+   *
+   * It does not limit the duration of the work. On ZooKeeper, the store's `sessionTimeout` applies after a crash. On
+   * etcd, use one `ttl` for a key.
    */
   readonly ttl?: Duration;
   /**
    * Whether the lease is renewed automatically while the lock is held. If `false`, the lock expires after `ttl`, on
    * every store. Default `true`.
+   *
+   * A shutdown ends such a lock sooner. To outlast one, use `minHold` or `lock.detach()`.
    */
   readonly renew?: boolean;
   /**
@@ -38,21 +53,38 @@ export interface AcquireOptions {
    * `Infinity` waits indefinitely. A call with several keys can exceed it by a tenth, up to 250 ms, for the reply to a
    * request that it sent at the very end. Any call can exceed it while Redis waits for a replica. Default 5 s, or
    * up to 5 min for a decorated event handler.
+   *
+   * A caller that times out leaves its place in the store's queue to the next caller of the same mode in its process. A
+   * place that nobody needs any more is removed in the background. For those few round trips, it can make a call with
+   * `wait: 0` fail. So can a call with several keys, which briefly holds the later ones before it learns that an
+   * earlier one is taken.
    */
   readonly wait?: Duration;
   /**
    * The maximum time that renewal keeps the lock, so that a hung callback cannot hold it indefinitely. Default
    * `Infinity`.
+   *
+   * After that, the key is freed and `lock.signal` aborts, but the callback is not interrupted. With several keys,
+   * `maxHold` and `minHold` count from the moment at which all of them are held.
    */
   readonly maxHold?: Duration;
   /**
    * The minimum time that the key stays locked after acquisition, even if it is released earlier. Useful for cron jobs
    * on hosts with clock skew. Must not exceed `maxHold`. Default 0.
+   *
+   * etcd and ZooKeeper would free the key when the process stops, so they refuse it unless the store has
+   * `allowDataLoss: true`.
    */
   readonly minHold?: Duration;
   /**
    * The maximum number of callers in this process that may queue for the key behind the first one. Further calls are
    * treated as contended without waiting. Default `Infinity`.
+   *
+   * Set it for a key that thousands of requests can want at once, so that they do not all spend their `wait` in vain. A
+   * good value is about the number of calls that one process completes in a second.
+   *
+   * Only calls that have to wait are counted. If the store is failing, the further calls receive
+   * `LockUnavailableError`.
    */
   readonly maxWaiters?: number;
   /** The name of the store to use, if the module has several. Default: the module's default store. */
@@ -62,6 +94,9 @@ export interface AcquireOptions {
    *
    * - `efficiency`: the lock avoids duplicate work. A rare overlap is acceptable, or is rejected by the resource.
    * - `correctness`: holders must never overlap. A store that can lose a lock in a failover is refused.
+   *
+   * `correctness` also refuses a store that has no fencing tokens, or does not reach other hosts, which leaves etcd and
+   * ZooKeeper. The start-up fails if that is the default store or that of a decorated method. Otherwise the call does.
    */
   readonly guarantee?: 'efficiency' | 'correctness';
   /**
@@ -73,6 +108,10 @@ export interface AcquireOptions {
    * Whether the lock has nothing to do with the transaction that it is acquired in, and ends with its own work.
    * Otherwise, an exclusive lock lasts until the commit or rollback, so that the next holder sees what was written
    * under it. Default `false`.
+   *
+   * Set it only if the lock protects nothing that the transaction reads or writes. It also skips the checks of a lock
+   * in a transaction, such as that for `REPEATABLE READ`. On the module, it suits tests that run in one transaction and
+   * roll it back.
    */
   readonly ignoreTransaction?: boolean;
   /** A signal that cancels the wait. The call then rejects with the signal's `reason`. */
@@ -100,6 +139,9 @@ export interface ContendedInfo {
  * - A function: its result is returned in place of the callback's.
  *
  * A store outage is not contention: it throws `LockUnavailableError` regardless of this option.
+ *
+ * A route, a resolver or a unary gRPC method fails if its Observable completes without a value. If it returns that of a
+ * service that can be skipped, add `defaultIfEmpty()`.
  */
 export type OnContended = 'throw' | 'skip' | ((info: ContendedInfo) => unknown);
 
@@ -121,9 +163,20 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
    * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
    * other call. If the outer call still holds the key after `wait`, `onContended` applies, where `throw` raises
    * `LockReentrancyError`. Default `false`.
+   *
+   * Set it on the inner call. The time limits of the outer lock apply, and the key is released when both calls have
+   * ended. The subscribers of a returned Observable run outside the lock, so their calls are not nested.
+   *
+   * If the outer lock has been lost, a reentrant call fails with `LockLostError`. Any other call acquires a new lock,
+   * and must read its data again.
    */
   readonly reentrant?: boolean;
-  /** Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`. */
+  /**
+   * Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`.
+   *
+   * Without a lock, no store is needed, and `lock.fencingToken` throws. If the module has `false`, the start-up logs a
+   * warning.
+   */
   readonly enabled?: boolean;
 }
 

@@ -33,16 +33,22 @@ export interface DistributedLockOptions<
    * may be a value or have the method's return type. A handler that is skipped responds without content, whatever its
    * return type. On a route with `@Res()`, the function stands in for the handler: a value that it returns is sent, and
    * otherwise it must respond by itself.
+   *
+   * On such a route, or one with `@Next()`, return `null` for an empty response. A value goes straight to `res.send()`,
+   * without interceptors. A returned response object, stream, Observable or subscription is not sent. With `skip`, or a
+   * function of the module, the package responds unless the headers have been sent.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**
-   * A predicate on the method's arguments. If it returns `false`, the call runs without a lock. It must return a
-   * boolean synchronously. Default: every call is locked.
+   * A predicate on the method's arguments, with the instance as `this`. If it returns `false`, the call runs without a
+   * lock. It must return a boolean synchronously. Default: every call is locked.
    */
   readonly condition?: (...args: A) => boolean;
   /**
    * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait and aborts `lock.signal`. A
    * method that has started still holds its lock until it ends. Default: the module's `abortOnDisconnect`.
+   *
+   * It works with HTTP, GraphQL and WebSockets. On a service, it needs `LockInterceptor` on the calling handler.
    */
   readonly abortOnDisconnect?: boolean;
   /**
@@ -50,12 +56,19 @@ export interface DistributedLockOptions<
    * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
    * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the
    * release.
+   *
+   * `import type` erases the declared type, so import `Observable` as a class. The result of `ClientProxy.emit()` needs
+   * no declaration, and a handler may also return it with `pipe()`. To combine several, as with `forkJoin()`, await
+   * them with `lastValueFrom()`, or they can complete before Nest subscribes.
    */
   readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
    * Whether the returned Observable or async iterable is a feed that ends only when its subscriber leaves. That then
    * cancels the wait or releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is
    * held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
+   *
+   * A route that writes an endless Observable to `@Res()` needs it too. With async generators, lock the outermost one.
+   * If an unlocked generator wraps it, as the `filter` of Mercurius does, the lock is released only at the next value.
    */
   readonly endless?: boolean;
 }
@@ -131,10 +144,19 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * The method does not run in these cases. The handler of an HTTP route responds with status 423, 503 or 400.
  *
  * Nobody sends an event again, so the default `wait` of an `@OnEvent()`, `@EventPattern()` or CQRS event handler is up
- * to 5 min.
+ * to 5 min. It stays 5 s if the handler skips, or has its own `onContended` function. A `wait` on the decorator or the
+ * module always applies.
+ *
+ * The caller receives the result only after the release. An `EventEmitter` in the result, up to three levels deep and
+ * among its first 1,000 properties, emits an `'error'` of that time again, or else causes a process warning. A promise
+ * in the result is marked as handled, so its error reaches only code that awaits it. `withLock()`, the job decorators,
+ * `@Idempotent()` and `onceInTransaction()` do the same, but a lock from `acquire()` cannot.
+ *
+ * Do not call the decorated handler of a gateway or a microservice from other code, which could receive the
+ * transport's exception instead of the lock error. Put shared logic and its lock into a service.
  *
  * @param key a template such as `'order:<orderId>'`, an array of templates (all are acquired, or none), or a function
- *   that returns the key or keys for the method's arguments
+ *   that returns the key or keys for the method's arguments, with the instance as `this`
  * @param options overrides for the module's defaults
  * @throws LockKeyError, LockOptionsError when the class is defined, if the key or the options are invalid
  * @experimental On a method that returns an async iterable, such as an async generator, its behaviour can change in any

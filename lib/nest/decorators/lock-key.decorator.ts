@@ -8,6 +8,9 @@ const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
  * when a minifier, an old compile target or another decorator removes the parameter names. It names the whole argument,
  * even if that is destructured.
  *
+ * esbuild can rename a parameter even without minifying, and Sentry's instrumentation hides the names if `@OnEvent()`
+ * is below the lock.
+ *
  * @throws LockOptionsError if `name` is not an identifier, is used twice in one method, or is on a constructor
  *   parameter
  */

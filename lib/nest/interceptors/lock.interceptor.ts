@@ -24,6 +24,29 @@ import { sendsEveryValue } from './transports.js';
  * `@DistributedLock` and `@Idempotent` bind it to their handler, but to that of a gateway or a microservice only if it
  * is needed there. Bind it to other handlers with `@UseInterceptors()`, or to all with the `interceptor` option of
  * `LockModule`.
+ *
+ * With any interceptor, Nest calls a message handler only when the transport subscribes to its result. The handler then
+ * never runs if a custom transport awaits the result instead, or if the client of a gateway disconnects while a guard
+ * runs. A message handler therefore gets this interceptor only in these cases:
+ *
+ * - It already has an interceptor, of its own, of its class or of the application.
+ * - Its key uses `<ctx.…>`, or `@Idempotent()` has a `scope` function.
+ * - It is an idempotent handler of a gateway with a custom parameter decorator, which may give it the user.
+ * - It has `abortOnDisconnect`, which a gateway can also get from the module.
+ * - It is declared to return an Observable or an async iterable.
+ * - It is a `@GrpcMethod()`, or also the handler of another transport.
+ *
+ * On a custom transport that does not subscribe, return a promise, and take the key from a `@Payload()` or `@Ctx()`
+ * parameter.
+ *
+ * Without the interceptor, a `<ctx.…>` key fails with `LockKeyError`, `abortOnDisconnect` has no effect, and a method
+ * that hangs logs no warning. Guards and middleware run before it, so the same applies to the services that they call.
+ * A GraphQL field resolver has it only with `fieldResolverEnhancers: ['interceptors']`.
+ *
+ * The errors that it converts for a gateway or a microservice are logged: each one for an event, and otherwise at most
+ * one every ten seconds. Without the interceptor, Nest 11 and 12 do not log an event's error from a locked service. A
+ * bundle must include `@nestjs/websockets` or `@nestjs/microservices` for the conversion. With `@nestjs/platform-ws`,
+ * Nest 10 and 11 send the client no `WsException`, so send it from a filter, with `client.send()`.
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {

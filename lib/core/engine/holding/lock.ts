@@ -25,6 +25,9 @@ export interface Lock extends AsyncDisposable {
    * A signal that aborts with a `LockLostError` when the lock is lost, or with a `LockShutdownError` when it outlasts
    * `shutdownTimeout` during a shutdown. It cannot fire while the event loop is blocked, so call {@link throwIfLost}
    * after long synchronous work.
+   *
+   * With `abortOnDisconnect`, it also aborts when the client leaves. To recognize a lost lock, test
+   * `isLockError(signal.reason, 'LOCK_LOST')`.
    */
   readonly signal: AbortSignal;
   /** Whether the lock is still held. It reads the clock, so it is accurate even after the event loop was blocked. */
