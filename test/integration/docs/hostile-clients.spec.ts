@@ -71,7 +71,7 @@ it('nest.md: BusyFilter sends neither the key nor the holder', async () => {
 });
 
 it('nest.md: a feed keeps no key for a client that has left, before or after its turn', async () => {
-  const example = exampleWith("once(signal, 'abort')", 'docs/guides/nest.md');
+  const example = exampleWith("once(signal, 'abort')", 'docs/reference/nest.md');
   const Feed = runnable(example, { ...SCOPE, ...(await importAll(importedNames(example.code))) }) as common.Type;
   common.Controller()(Feed);
   const module = await Test.createTestingModule({ imports: [lockModule()], controllers: [Feed] })

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import type { ModuleMetadata, Type } from '@nestjs/common';
+import { Controller, Injectable, Param, ParseIntPipe, Post, Req, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { LockService } from 'nestjs-distributed-lock';
-import { IdempotencyModule } from 'nestjs-distributed-lock/idempotency';
+import { IdempotencyModule, Idempotent } from 'nestjs-distributed-lock/idempotency';
 import { memoryRecords } from 'nestjs-distributed-lock/memory';
 import type { IncomingMessage } from 'node:http';
 import pLimit from 'p-limit';
@@ -18,7 +18,7 @@ type Limit = <T>(task: () => Promise<T>) => Promise<T>;
 const cleanUps = useCleanUps();
 
 async function boundLimit(): Promise<Limit> {
-  const { Limiter } = await classesOf(exampleWith('class Limiter', 'docs/guides/nest.md'));
+  const { Limiter } = await classesOf(exampleWith('class Limiter', 'docs/reference/nest.md'));
   const limiter = new Limiter!() as { run: Limit };
   return (task) => limiter.run(task);
 }
@@ -39,14 +39,30 @@ async function start(metadata: ModuleMetadata = {}) {
 }
 
 describe('the coupon of a user whose task is queued behind that of another', () => {
-  /** Runs the example with `<user>` in its key, and returns whose coupon Bob gets. */
+  /** Serves a route whose service has `user` in its key, and returns whose coupon Bob gets. */
   async function couponOfBob(user: string): Promise<string> {
-    const example = exampleWith('class CouponsService', 'docs/guides/nest.md');
-    const classes = await classesOf({ ...example, code: example.code.replace('<userId>', user) });
-    const [service, type] = [classes.CouponsService!, classes.CampaignsController as Type<{ limit: Limit }>];
-    const app = await start({ providers: [service], controllers: [type] });
+    @Injectable()
+    class CouponsService {
+      @Idempotent(`claim:${user}:<campaign>`)
+      async claim(userId: string, campaign: number) {
+        return { userId, campaign };
+      }
+    }
 
-    const controller = app.get(type);
+    @Controller('campaigns')
+    class CampaignsController {
+      limit: Limit = pLimit(1);
+
+      constructor(private readonly coupons: CouponsService) {}
+
+      @Post(':id/claim')
+      async claim(@Req() incoming: { user: { id: string } }, @Param('id', ParseIntPipe) id: number) {
+        return this.limit(() => this.coupons.claim(incoming.user.id, id));
+      }
+    }
+    const app = await start({ providers: [CouponsService], controllers: [CampaignsController] });
+
+    const controller = app.get(CampaignsController);
     const { limit } = controller;
     const bothQueued = new Gate();
     let queued = 0;
