@@ -1,8 +1,12 @@
 // With ts-rest and oRPC, a handler only returns the implementation of a contract, and their interceptor runs it.
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
+  BadRequestException,
   Controller,
   Get,
+  Headers,
+  Injectable,
+  Req,
   Res,
   UseGuards,
   type CanActivate,
@@ -16,8 +20,9 @@ import { Implement } from '@orpc/nest';
 import { openapi } from '@orpc/openapi';
 import { implement } from '@orpc/server';
 import { initContract } from '@ts-rest/core';
-import { TsRestHandler } from '@ts-rest/nest';
+import { tsRestHandler, TsRestHandler } from '@ts-rest/nest';
 import { buildSync } from 'esbuild';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { resolve } from 'node:path';
@@ -225,20 +230,38 @@ describe('a handler of neither library', () => {
   });
 });
 
-it("the guide's handler passes the key and the client to an idempotent service", async () => {
+it('a handler passes the key and the client to an idempotent service', async () => {
   const contract = ts.router({
     createOrder: { method: 'POST', path: '/orders', body: ts.type<object>(), responses: { 201: ts.type<object>() } },
   });
-  const example = exampleWith('tsRestHandler');
-  const { OrdersController, OrdersService } = await classesOf(example, { contract });
+  @Injectable()
+  class OrdersService {
+    @Idempotent('create-order:<userId>:<key>', { fingerprint: (_userId: string, _key: string, order: object) => order })
+    async create(userId: string, key: string, order: object) {
+      return { id: randomUUID(), userId, key, order };
+    }
+  }
+  @Controller()
+  class OrdersController {
+    constructor(private readonly orders: OrdersService) {}
+
+    @TsRestHandler(contract.createOrder)
+    create(@Req() incoming: { user: { id: string } }, @Headers('idempotency-key') key = '') {
+      if (!/^[\w-]{1,255}$/.test(key)) throw new BadRequestException('Idempotency-Key is missing or invalid');
+      return tsRestHandler(contract.createOrder, async ({ body }) => ({
+        status: 201,
+        body: await this.orders.create(incoming.user.id, key, body),
+      }));
+    }
+  }
   const authenticate: CanActivate = {
     canActivate(context) {
       const request = context.switchToHttp().getRequest<IncomingMessage>();
       return !!Object.assign(request, { user: { id: request.headers['user'] } });
     },
   };
-  UseGuards(authenticate)(OrdersController!);
-  const url = await serve(OrdersController!, { providers: [OrdersService!] });
+  UseGuards(authenticate)(OrdersController);
+  const url = await serve(OrdersController, { providers: [OrdersService] });
   const post = async (user: string, key?: string, sku = 'mug') => {
     const headers = { user, 'content-type': 'application/json', ...(key && { 'idempotency-key': key }) };
     const response = await fetch(`${url}/orders`, { method: 'POST', headers, body: JSON.stringify({ sku }) });
