@@ -37,17 +37,30 @@ export function lockInTransaction(
 ): Promise<TransactionHold & { readonly fencingToken: bigint }>;
 /**
  * Acquires the lock on `key` within the caller's open transaction. The server releases it at commit or rollback, so the
- * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. The lock is reentrant
- * within one transaction.
+ * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. If the process crashes, the
+ * server releases it at once, or when a running statement has ended. The lock is reentrant within one transaction.
  *
  * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ`, a
  * snapshot can hide those writes. The call then fails: always on PostgreSQL, and on MySQL and MariaDB if the key has
  * had another holder since the transaction's first read or lock.
  *
- * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
- * contention also fails the calls that are queued behind it.
+ * The lock excludes only other `lockInTransaction()` calls with the same `mode` and `table`, not the users of a lock
+ * store. It works behind PgBouncer in transaction mode. It is local to one server, so Galera and multi-primary Group
+ * Replication do not lock the key on other nodes.
  *
- * The lock excludes only other `lockInTransaction()` calls in the same mode, not the users of a lock store.
+ * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
+ * contention also fails the calls that are queued behind it. A concurrent branch can outlive a rollback: with pg,
+ * mysql2, TypeORM and Drizzle, its statements are then committed one by one, or run in another request's transaction.
+ * On MySQL and MariaDB, a deadlock rolls back at once, so even `Promise.allSettled()` does not prevent that.
+ *
+ * Acquire the lock in the outer transaction, while no nested one is running. On PostgreSQL, rolling back to an earlier
+ * savepoint releases it. On MySQL 8 with `REPEATABLE READ`, such a rollback blocks other transactions that lock a key
+ * for the first time, until yours ends. On MySQL and MariaDB, a concurrent nested transaction and a call can make each
+ * other fail.
+ *
+ * A lock on a standby or a demoted primary would exclude nobody, so the call fails there. Roll back and discard the
+ * connection (`client.release(true)` with pg, `connection.destroy()` with mysql2), so that the pool connects to the new
+ * primary. A transaction that holds a lock is not notified of a failover, nor is one that waits on PostgreSQL.
  *
  * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
  *   passes to its transaction callback
@@ -56,9 +69,11 @@ export function lockInTransaction(
  *   usable
  * @throws LockTransactionError when the transaction is a deadlock victim, has an old snapshot or cannot continue;
  *   `error.transaction` gives its state
- * @throws LockUnavailableError when the server failed or did not reply, or PostgreSQL's lock table is full; roll back
- * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing or
- *   unusable
+ * @throws LockUnavailableError when the server failed or did not reply, PostgreSQL's lock table is full, or the library
+ *   ended the transaction during the call; roll back. With `retryable: false`, the transaction is read-only
+ * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing, lacks a
+ *   column or a privilege, is not InnoDB, or has row-level security; roll back, because on MySQL and MariaDB the key
+ *   may stay locked until then
  * @throws LockKeyError when the key is not a well-formed string of 1 to 2,048 characters
  */
 export function lockInTransaction(

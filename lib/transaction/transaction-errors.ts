@@ -29,6 +29,9 @@ export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted'
  * - `rolled-back`: the whole transaction has been rolled back. On MySQL, every further statement would be committed
  *   immediately.
  * - `aborted`: it accepts only a rollback.
+ *
+ * After a deadlock, the state is `usable` on PostgreSQL, and `rolled-back` on MySQL and MariaDB. After a conflict, it
+ * is `usable`, except on MariaDB with `innodb_snapshot_isolation`.
  */
 export type TransactionState = 'usable' | 'rolled-back' | 'aborted';
 

@@ -20,11 +20,27 @@ export interface TransactionLockOptions {
    * measures it: in milliseconds on PostgreSQL and MariaDB, and rounded up to whole seconds on MySQL, where even `0`
    * may take a second.
    *
+   * Keep it shorter than any timeout of the transaction. On PostgreSQL, a shorter `statement_timeout` ends the wait
+   * earlier; on MariaDB, `max_statement_time` does not.
+   *
+   * A waiting call is a running statement. On PostgreSQL, it holds back `VACUUM`. On MySQL and MariaDB, it delays
+   * `SET GLOBAL read_only = ON` and `FLUSH TABLES WITH READ LOCK`, which block all writes meanwhile.
+   *
+   * Your session's settings are restored after the call. The exception is Kysely on MySQL: after a rollback during the
+   * call, the connection keeps `wait` as its `innodb_lock_wait_timeout`.
+   *
    * @default '5s'
    */
   readonly wait?: Duration;
   /**
    * The locking mechanism. MySQL and MariaDB support only `'row'`.
+   *
+   * On PostgreSQL, both modes take three round trips, and need `USAGE` on PL/pgSQL, which every role has by default.
+   * `'advisory'` also works in a read-only transaction on the primary. Each of its keys takes one of the server's
+   * `max_locks_per_transaction` × `max_connections` entries, and when they run out, statements fail with
+   * `out of shared memory`. Choose `'row'` to see the keys as rows.
+   *
+   * On MySQL and MariaDB, a call takes ten to twelve round trips and one write, or four fewer with `ignoreSnapshot`.
    *
    * @default 'advisory' on PostgreSQL, otherwise 'row'
    */
@@ -32,6 +48,10 @@ export interface TransactionLockOptions {
   /**
    * Whether to issue a fencing token. In either mode, this needs the objects that `postgresSchema()` or `mysqlSchema()`
    * creates for the feature `'transaction'`.
+   *
+   * Only writes outside the database need a token, because the database rejects those of a transaction that has ended.
+   * Tokens follow the server's clock, so they also increase after a crash or a failover. On MySQL, issuing one changes
+   * `LAST_INSERT_ID()`.
    *
    * @default false
    */

@@ -22,6 +22,10 @@ export interface SchemaOptions {
   /**
    * PostgreSQL and MySQL: an existing role that receives the privileges that the feature needs. On MySQL, `user` or
    * `user@host`.
+   *
+   * On PostgreSQL, a lock store needs `SELECT, INSERT, UPDATE, DELETE` on its tables, `UPDATE` on its sequence and
+   * `EXECUTE` on its function. It also needs `USAGE` on the schema, which is granted if you set `schema`. To add a
+   * role, run the statements again with that role.
    */
   readonly grantTo?: string | undefined;
 }
@@ -62,9 +66,23 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, callSite
 }
 
 /**
- * Returns the statements that create the objects of a feature on PostgreSQL, for a migration. They are idempotent. New
- * objects receive the default privileges, except those for the roles of a public API, such as Supabase's `anon`.
- * Existing objects keep their grants.
+ * Returns the statements that create the objects of a feature on PostgreSQL, for a migration. They are idempotent, and
+ * several processes can run them at once. The lock store has these objects:
+ *
+ * - the table `distributed_lock`, with a row for each held key: `id` (its SHA-256), `key`, `owner`, `label`,
+ *   `acquired_at` and `expires_at`, and for a shared lock or permits, `holders` (JSON)
+ * - the table `distributed_lock_waiter`, which is the queue
+ * - the sequence `distributed_lock_fence` and the function `distributed_lock_next_token`, which issue fencing tokens
+ *
+ * The feature `'transaction'` has `distributed_lock_tx`, `distributed_lock_tx_fence` and
+ * `distributed_lock_tx_next_token`.
+ *
+ * New objects receive the default privileges, except those for the public API of Supabase, Neon or PostgREST: `anon`,
+ * `authenticated`, `anonymous` and `web_anon`, and `PUBLIC` if one of these roles exists. Readers of a new table can
+ * also read its sequence, as `pg_dump` must. Existing objects keep their grants.
+ *
+ * If you write the definitions yourself, keep `vacuum_truncate = false`. Without it, `VACUUM` briefly locks a table to
+ * shrink it, which can cancel a backup on a replica.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid

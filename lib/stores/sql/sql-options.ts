@@ -30,19 +30,43 @@ export interface SqlServerOptions extends DataLossOptions {
   /**
    * Whether to create missing tables at start-up. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
    *
+   * A store needs `CREATE` only if something is missing, so a role without it does not require `false`. If the table of
+   * locks or records is dropped later, calls fail until it exists again. The store recreates it while running only with
+   * `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
+   *
    * @default true
    */
   readonly createTable?: boolean | undefined;
   /**
    * The timeout of one statement, after which the server counts as unavailable and the session is terminated.
+   *
+   * The store does that with `pg_terminate_backend()` or `KILL CONNECTION`, which need no privilege, so that retries do
+   * not pile up. PostgreSQL logs `FATAL: terminating connection due to administrator command`. Behind a pooler or a
+   * proxy, or after `SET ROLE` on PostgreSQL, it cannot always end the session, so set the server's own timeouts.
+   *
    * @default '1s'
    */
   readonly commandTimeout?: Duration | undefined;
-  /** The timeout for obtaining a connection, including the wait in the store's pool. @default '4s' */
+  /**
+   * The timeout for obtaining a connection, including the wait in the store's pool.
+   *
+   * Keep it shorter than `wait`, or a call times out first, and its error cannot say why there was no connection. The
+   * store makes one attempt at a time while the server does not reply, so a longer timeout also delays the recovery
+   * from a failover. If a pooler has no free server connection, an attempt can last 30 s.
+   *
+   * @default '4s'
+   */
   readonly connectTimeout?: Duration | undefined;
   /**
    * The size of the store's pool. A lock needs a connection only while one of its statements runs. One further
    * connection terminates the sessions of statements that have timed out.
+   *
+   * Statements queue in the process, with renewals first. Under overload, the newest calls mostly go first, and only
+   * the excess fails, with `LockUnavailableError`.
+   *
+   * Connections send a TCP keep-alive after 10 idle seconds, and close after two idle minutes. The next call then needs
+   * a login, which counts towards its `wait`. MySQL counts such a close in `Aborted_clients`, and MariaDB logs
+   * `Aborted connection`. Both are harmless.
    *
    * @default 10; 5 with `pool`
    */

@@ -29,6 +29,15 @@ type Having<Method extends string> = Method extends unknown ? Record<Method, (..
 /**
  * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma 7, Drizzle, Knex,
  * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}.
+ *
+ * Use a transaction object only within its callback. After that, a client of pg or mysql2, or a Drizzle `tx`, may
+ * belong to another transaction, which cannot be detected. The proxy that `@InjectTransaction()` of nestjs-cls injects
+ * is accepted, and so is a transaction from Kysely's `startTransaction()`. A MySQL connection with `autocommit=0`
+ * counts as being in a transaction.
+ *
+ * On PostgreSQL, the library's schema is the default for all tables: the `schema` option of TypeORM, MikroORM,
+ * Sequelize or `PrismaPg`, or Kysely's `withSchema()`. With MikroORM, the statements do not appear in the query log,
+ * and do not flush pending changes.
  */
 export type SqlClient =
   | SqlAdapter
@@ -40,6 +49,16 @@ export type SqlClient =
 /**
  * An initialized TypeORM `DataSource`, a Drizzle database, a Knex instance, a `MikroORM` or its `EntityManager`, or a
  * `Sequelize`. A store connects with the same settings.
+ *
+ * With replication, the store connects to the primary. On each connection, it applies Knex's `searchPath` and
+ * `afterCreate`, and Sequelize's `searchPath` and `afterConnect` hooks.
+ *
+ * A store refuses an object whose settings it cannot copy. Pass `connection` or the driver's pool instead, and set
+ * `schema` to that of the library, which the store cannot see then. This applies to:
+ *
+ * - Prisma, Kysely and wrappers around a pool, and TypeORM with replication on MySQL
+ * - a function as Knex's `connection` or as MikroORM's `password`, except for MikroORM 7 on PostgreSQL
+ * - a `beforeConnect` hook of Sequelize, and the connection hooks of MikroORM 7
  */
 export type PoolOwner =
   Having<'createQueryRunner' | '$with' | 'raw' | 'getDriver' | 'getDialect'> | { readonly em: object };

@@ -21,15 +21,32 @@ export interface MysqlStoreOptions extends SqlServerOptions {
    * opens its own pool with the same settings and connect hooks (see `maxConnections`). It takes no connection
    * from your pool, and never closes it. The tables are in the pool's configured database, or else in the one that a
    * listener selects.
+   *
+   * A later `USE`, as for a tenant, does not affect the store. It uses the pool's `ssl`, `stream` and `authPlugins`,
+   * and reads its password for each new connection. Listeners of `pool.on('connection')` run on the store's connections
+   * too, so register them before the application starts.
+   *
+   * MikroORM has its own copy of mysql2, while the store uses the one that you install. If only yours needs
+   * `allowPublicKeyRetrieval`, install the same version, or set that option in `driverOptions` (in MikroORM 6,
+   * `driverOptions.connection`). MikroORM ignores it in `clientUrl`.
+   *
+   * For a library on the driver `mariadb`, the store sets `ssl.verifyIdentity` if the host is a name, unless `ssl` has
+   * a `ca`, a `servername`, a `checkServerIdentity` or `verifyIdentity: false`.
    */
   readonly pool?: MysqlPool | PoolOwner | undefined;
   /**
    * A URL such as `mysql://user:password@host:3306/database`, or the options of mysql2's `createPool()`. The store
-   * creates a pool from it, and closes that at shutdown.
+   * creates a pool from it, and closes that at shutdown. For a Unix socket, add `?socketPath=/path`, which can also be
+   * spelled `socket` or `unix_socket`.
+   *
+   * The parameters of the URL, also as a `uri`, are checked and translated as for the `connection` of
+   * `postgresStore()`. The files of certificates are read once, at start-up.
    */
   readonly connection?: string | URL | object | undefined;
   /**
-   * The interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms.
+   * The interval at which the first waiter polls for the key. While the holder stays the same, it grows to a twentieth
+   * of the time waited, up to 500 ms. An idle leader candidate therefore sends about 250 statements a minute.
+   *
    * @default '20ms'
    */
   readonly pollInterval?: Duration | undefined;

@@ -18,16 +18,43 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * A pg 8 `Pool`, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with the
    * same settings and connect hooks (see `maxConnections`). It takes no connection from your pool, and never closes it.
+   *
+   * All options are copied, including `ssl` and functions such as `password` and `onConnect`, except for `max`, `min`
+   * and `connectionTimeoutMillis`. Listeners of `pool.on('connect')` run on the store's connections too, so register
+   * them before the application starts. If one sends a query, return its promise. Other listeners, and methods that you
+   * override in a subclass, are not called.
    */
   readonly pool?: PostgresPool | PoolOwner | undefined;
   /**
    * A URL such as `postgres://user:password@host:5432/database`, or pg's pool options. The store creates a pool from
-   * it, and closes that at shutdown.
+   * it, and closes that at shutdown. For a Unix socket, write `postgres://app:secret@/shop?host=/run/postgresql`.
+   *
+   * The store checks each parameter of the URL, also as a `connectionString`. It passes on those of the driver, and
+   * ignores those that tune another client, such as `connection_limit`, `pool_timeout`, `pgbouncer` or
+   * `serverTimezone`. It refuses an unknown one, such as `dbname`, `hostaddr` or `sslidentity`. If another client needs
+   * that, give the store a copy of the URL without it.
+   *
+   * The parameters for TLS can have any case, with or without `-` and `_`. Each line lists equivalent spellings, which
+   * the driver of a `pool` does not translate:
+   *
+   * - `sslmode=verify-full`, `ssl-mode=VERIFY_IDENTITY`, `sslaccept=strict`, `ssl=true`, `tls=true`
+   * - `sslmode=verify-ca`, `verifyServerCertificate=true`
+   * - `sslmode=require` or `prefer`, `ssl-mode=REQUIRED` or `PREFERRED`, `useSSL=true`, `requireSSL=true`
+   * - `sslmode=no-verify`, `sslaccept=accept_invalid_certs`, `tls=skip-verify`
+   *
+   * `sslrootcert` or `ssl-ca` names the file of the CA, and `sslcert` and `sslkey` those of a client certificate.
+   * Without `sslkey`, `sslcert` is the CA, as for Prisma. Paths are relative to the working directory. The driver's
+   * option `ssl` adds to the URL, and cannot turn off a check of the certificate that the URL asks for.
+   *
+   * With `uselibpqcompat=true`, pg checks certificates as libpq does. `channel_binding=require` turns channel binding
+   * on, and also counts as `sslmode=verify-full`, because pg cannot insist on it.
    */
   readonly connection?: string | URL | object | undefined;
   /**
    * The name of the lock table. Related objects are named `<table>_waiter`, `<table>_fence` and `<table>_next_token`.
    * Processes must use the same name to exclude each other.
+   *
+   * The name has at most 48 characters. It is also that of the `NOTIFY` channel.
    *
    * @default 'distributed_lock'
    */
@@ -37,6 +64,9 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * that, the first schema in the `search_path` that contains them, or else the first that exists. The `search_path` is
    * the session default, or the one that a connect hook sets; it is read once, at start-up. Required if the URL
    * names another schema, as in Prisma's `?schema=`.
+   *
+   * With `search_path = staging, public`, staging can therefore share the locks in `public` with production. Set
+   * `schema: 'staging'` to keep it apart. The schema must exist.
    */
   readonly schema?: string | undefined;
   /**
@@ -50,6 +80,9 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * The timeout of the periodic check of the `LISTEN` connection, and also its interval, up to 2.5 s. The connection is
    * replaced if its server does not reply in time, or is no longer the primary.
+   *
+   * That connection is one of the store's pool, and listens only while calls are waiting. With `maxConnections: 1`, or
+   * behind a transaction pooler, the first waiter polls every 20 to 500 ms instead.
    *
    * @default '5s'
    */

@@ -33,6 +33,9 @@ export interface SqliteStoreOptions extends DataLossOptions {
    *
    * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use
    * `filename` with a separate file if those span an `await`.
+   *
+   * With Prisma, MikroORM 7 or the package `sqlite3`, as in Sequelize 6, pass a `filename` other than the
+   * application's. TypeORM on sql.js is not supported.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
@@ -46,7 +49,14 @@ export interface SqliteStoreOptions extends DataLossOptions {
    * @default 'distributed_lock'
    */
   readonly table?: string | undefined;
-  /** Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration. @default true */
+  /**
+   * Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration.
+   *
+   * If the file or its table is deleted later, calls fail until a file with the tables exists, and the store then
+   * switches to it. With `allowDataLoss`, the store goes on with an empty table instead.
+   *
+   * @default true
+   */
   readonly createTable?: boolean | undefined;
   /**
    * The interval at which the first waiter polls for the key. On Linux and macOS, changes to the write-ahead log wake

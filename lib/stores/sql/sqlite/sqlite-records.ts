@@ -29,6 +29,9 @@ type StatementName = keyof ReturnType<typeof recordStatements>;
 /**
  * Creates a store for idempotency records in an SQLite file, for the processes of one host.
  *
+ * Each completed record is flushed, so that it outlasts a power failure. That blocks the event loop until the disk has
+ * written it. The only related table is `<table>_clock`.
+ *
  * @param options those of `sqliteStore()` that concern the connection and the table; `table` defaults to
  *   `'idempotency_record'`
  * @throws LockOptionsError when an option is missing, unknown or out of range
