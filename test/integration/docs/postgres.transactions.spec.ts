@@ -70,16 +70,21 @@ afterAll(async () => {
 type Edit = (code: string) => string;
 
 /** Returns the class of the first example that contains `text`, or a class with its method. */
-async function load(text: string, edit: Edit = (code) => code, given: object = {}): Promise<common.Type> {
+function load(text: string, edit: Edit = (code) => code, given: object = {}): Promise<common.Type> {
   const example = examples('ts').find(({ file, code }) => PAGES.includes(file) && code.includes(text))!;
+  return classOf(edit(example.code), given, example);
+}
+
+/** Returns the class that `code` exports, or a class with its method. @param place where it stands, for errors */
+async function classOf(code: string, given: object = {}, place = { file: 'a fixture', line: 1 }): Promise<common.Type> {
   const scope = {
     ...{ ...common, defer, lastValueFrom, DataSource, Transactional, Account },
     ...{ DistributedLock, ...given },
     // A busy machine must not turn a wait into a timeout.
     lockInTransaction: (tx: EntityManager, key: string) => lockInTransaction(tx, key, { wait: '1m' }),
   };
-  const made = runnable({ ...example, code: edit(example.code) }, scope);
-  if (!example.code.includes('export ')) return made as common.Type;
+  const made = runnable({ ...place, language: 'ts', info: '', code }, scope);
+  if (!code.includes('export ')) return made as common.Type;
   return Object.values(await (made as () => Promise<Record<string, common.Type>>)())[0]!;
 }
 
@@ -194,6 +199,15 @@ it('a manual transaction in keepLocks() pays once', async () => {
   expect(await twoCalls(() => inTransaction(dataSource, withdraw))).toEqual(ONCE);
 });
 
+const MIKRO_ORM_METHOD = `@DistributedLock('account:<id>')
+async withdraw(id: number, amount: number) {
+  await this.em.transactional(async (em) => {
+    const account = await em.findOneOrFail(Account, id, { refresh: true });
+    if (account.balance < amount) throw new ConflictException('Insufficient funds');
+    account.balance -= amount;
+  });
+}`;
+
 describe.each<[string, Edit]>([
   ['@DistributedLock', (code) => code],
   ['lockInTransaction()', (code) => code.replace(/^@.*/, '').replace('const', "await lockInTransaction(em, 'a'); $&")],
@@ -202,7 +216,7 @@ describe.each<[string, Edit]>([
     ['refresh: true', ONCE],
     ['', TWICE],
   ])('read with {%s} gives %j', async (options, outcomes) => {
-    const Service = await load('findOneOrFail', (code) => edit(code).replace('refresh: true', options));
+    const Service = await classOf(edit(MIKRO_ORM_METHOD).replace('refresh: true', options));
     const app = await start({ providers: [Service] });
     const service = Object.assign(app.get(Service), { em: orm.em });
     const withdraw = () =>
