@@ -14,18 +14,32 @@ export type { RedisStoreOptions } from './redis-options.js';
 export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
 
 /**
- * Creates a store that keeps locks in Redis (6.0 or later) or Valkey: a single node, Sentinel, or Cluster.
+ * Creates a store that keeps locks in Redis or Valkey: a single node, Sentinel, or Cluster.
  *
- * Acquiring a free lock takes one round trip, and releasing it takes another. Waiters queue on the server. A release
- * reserves the lock for the first waiter and wakes it through pub/sub, so waiters are served in arrival order.
- * If the server refuses pub/sub, the store warns once, and waiters poll.
+ * Acquiring a free lock takes one round trip, and releasing it takes another. Outside a cluster, up to 32 concurrent
+ * calls share a request. Waiters queue on the server, with one entry for each process, or up to eight for shared locks
+ * and permits. A release reserves the lock for the first waiter and wakes it through pub/sub, so waiters are served in
+ * arrival order. If the server refuses pub/sub, or has no room for that connection, the store warns once, and waiters
+ * poll.
  *
- * A lock may be granted twice around a failover. The store makes that rare by waiting for a replica (see {@link
- * RedisStoreOptions.waitReplicas}); where it matters, have the resource check the fencing token. Tokens increase across
- * all keys of a prefix, or in a cluster across the keys of a hash slot. The store refuses a server that evicts keys,
- * such as a cache, unless `allowDataLoss` is set.
+ * A lock may be granted twice around a failover. The store makes that rare by waiting for a replica (see
+ * {@link RedisStoreOptions.waitReplicas}); where it matters, have the resource check the fencing token. Tokens increase
+ * across all keys of a prefix, or in a cluster across the keys of a hash slot. The store refuses a server that evicts
+ * keys, such as a cache, unless `allowDataLoss` is set. In a cluster, it checks every primary.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs.
+ * When its server has become a replica, the store reconnects and repeats the request, so even a call with `wait: 0`
+ * succeeds. With `waitReplicas: { count }`, it repeats it only within the call's `wait`. It keeps idle connections open
+ * with a keep-alive after 10 s, and has a third connection while it replaces one that was dropped.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs. Some of them are optional:
+ *
+ * - `+hgetall +hset +hdel +lpush` serve shared locks and permits. If one process uses those, all that lock the same
+ *   keys need these entries.
+ * - `+scan` serves `list()` and the inspector.
+ * - `+publish +subscribe` and the channel pattern serve notifications. Grant all or none of them, to every process
+ *   alike, because the releases of one that lacks them are noticed only at the next poll.
+ * - `+ping` checks a connection after a timeout, and `+wait` waits for a replica.
+ * - `+info` serves the checks for data loss, the detection of replicas, and the ready check of ioredis.
  *
  * @example
  * ```ts

@@ -27,54 +27,109 @@ import {
 export interface RedisStoreOptions extends DataLossOptions {
   /**
    * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
-   * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted.
+   * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted. With
+   * `@nestjs-modules/ioredis`, inject `getRedisConnectionToken()`. With Keyv, pass `await keyvRedis.getClient()`.
    *
-   * The client is the source of the settings. The store opens its own connections with `duplicate()`, and does not
-   * open if they reach another database than the client. It never connects, changes or closes the client, and the
-   * application may close it at any time.
+   * The client is the source of the settings, including its `keyPrefix`. The store opens its own connections with
+   * `duplicate()`. It never connects, changes or closes the client, and the application may close it at any time.
+   *
+   * At start-up, the store sends one command through the client, and does not open if that reaches another database or
+   * gets no reply. The check is skipped if the client is not connected within `connectTimeout`. A later `select()` is
+   * not noticed, and does not move the locks.
+   *
+   * With a cluster client, the store has its two connections to each primary. With Sentinel, it also connects to the
+   * sentinels. When connecting, it skips a silent sentinel or node after 1.5 s, unless the client has its own timeout,
+   * such as the `slotsRefreshTimeout` of ioredis. node-redis cannot skip a sentinel without the timeouts in "Redis
+   * topologies". The start-up log lacks the address and database of a Sentinel or cluster client of node-redis.
    *
    * The type also admits the cluster and Sentinel clients of node-redis 5, because Keyv declares its client as a union
    * with them. They are refused at start-up.
    */
   readonly client?: RedisClient | RedisGroup | Omit<NodeRedisGroup, 'duplicate' | 'isReady'> | undefined;
   /**
-   * A `redis://` or `rediss://` URL, whose query may have `db` and `family`. The store creates its own ioredis or
-   * node-redis client, and closes it at shutdown.
+   * A `redis://` or `rediss://` URL, whose query may have `db` and `family`, or `unix:///path?db=0` for a Unix socket.
+   * It must lead to the primary, and not to a sentinel. On a replica, even one that accepts writes, the start-up
+   * retries and then fails.
+   *
+   * The store creates its own client, and closes it at shutdown. It uses ioredis, or node-redis if ioredis is missing
+   * or too old. If ioredis is installed but cannot be loaded, the store reports that error.
    */
   readonly url?: string | URL | undefined;
   /**
    * Without `url`: the address, as `{ host, port, family, username, password, db, tls }`. These have the format of
-   * ioredis, and mean the same with node-redis. `port` defaults to 6379 if it is left out, and may be a string. With
-   * `url`, they add what it lacks, and must not contradict it.
+   * ioredis, and mean the same with node-redis. `port` defaults to 6379 if it is left out, but an undefined or empty
+   * `host` or `port` is refused. `port` and `db` may be strings. With `url`, they add what it lacks, and must not
+   * contradict it.
    *
    * Other options that affect the server, the key names or the credentials, such as `socket`, `database` and
-   * `keyPrefix`, are refused. The remaining ones have the format of the installed client library.
+   * `keyPrefix`, are refused. The remaining ones have the format of the installed client library. The store overrides
+   * those for reconnecting and for command timeouts.
    */
   readonly options?: object | undefined;
-  /** The prefix of all keys and channels. Processes with the same prefix share their locks. @default 'lock' */
+  /**
+   * The prefix of all keys and channels. Processes with the same prefix share their locks. With the default, the names
+   * in Redis are:
+   *
+   * - `{lock::KEY}`: the owner token, the fencing token and the name of the holder's process. It expires with the lock.
+   * - `{lock::KEY}:holders`: the holders of a shared lock or of permits. `{lock::KEY}` is then `*`.
+   * - `{lock::KEY}:queue`: the waiting requests.
+   * - `{lock}::fence`: the last fencing token, without an expiry. A cluster has `{lock#N}::fence` for each slot in use.
+   * - The channels `lock:wake:<id>`, which notifies one process, and `lock:wake:all`, which announces forced releases.
+   *
+   * If another program overwrites a lock's key with another data type, the holder loses that lock, and new calls for it
+   * fail. `cache.clear()` of Nest's cache deletes no locks with the defaults of `@keyv/redis`. If you have changed its
+   * `noNamespaceAffectsAll` or `keyPrefixSeparator`, give the cache a namespace or its own database.
+   * @default 'lock'
+   */
   readonly prefix?: string | undefined;
   /**
-   * How long a request waits for the connection, and then for its reply, before Redis counts as unavailable.
+   * How long a request waits for the connection, and then for its reply, before Redis counts as unavailable. After a
+   * timeout, the store sends nothing more to that server until it replies or the client reconnects, so that requests do
+   * not pile up.
+   *
+   * A burst of large records can take longer than this to send. For `redisRecords()`, a request therefore times out
+   * only when no request has had a reply for this long. That does not apply to a cluster client or to node-redis with
+   * Sentinel, where you have to raise this option and `lockTtl` instead.
    * @default '1s'
    */
   readonly commandTimeout?: Duration | undefined;
   /**
    * The interval at which a waiter polls. Messages wake waiters; polling limits the delay after a lost message.
-   * While messages do not arrive, a waiter polls at least every 250 ms.
+   *
+   * While messages do not arrive, the first waiter polls after 10 ms, and every 250 ms once the queue has not moved for
+   * a second. The interval never exceeds this option, or a quarter of `reservationTtl`. The store retries its
+   * subscription at intervals of up to 10 s, and logs when messages arrive again.
    * @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
-  /** How long a lock stays reserved for a waiter that has been woken but has not confirmed it yet. @default '1s' */
+  /**
+   * How long a lock stays reserved for a waiter that has been woken but has not confirmed it yet. After that, the
+   * waiter loses its turn.
+   *
+   * A release normally skips waiters that are no longer connected. On a cluster, a waiter that has just crashed can
+   * delay the next by this time plus `pollInterval`. Without pub/sub, each one that has crashed within the last five
+   * poll intervals delays the next by this time.
+   * @default '1s'
+   */
   readonly reservationTtl?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * By default, each grant, renewal and completed record waits for one replica while the primary has one that keeps
-   * up, and goes on without otherwise. That costs a round trip to the replica, and makes it rare that a failover loses
-   * a write, but not impossible. `false` turns the waiting off.
+   * By default, each grant, renewal, transfer and completed record waits for one replica while the primary has one that
+   * keeps up, and goes on without otherwise. That costs a round trip to the replica, which concurrent calls share, and
+   * makes it rare that a failover loses a write, but not impossible. `false` turns the waiting off.
    *
-   * With `{ count }`, that many replicas must confirm within `timeout` (default `'100ms'`). If fewer do, the call fails
-   * with `LockUnavailableError`, and the store does not open.
+   * The default has these limits:
+   *
+   * - A call can be held up by the `WAIT` of another. If its `wait` ends meanwhile, it gets up to 1.2 s more.
+   * - A lease shorter than 1 s, or than six round trips to the replica, does not wait, because it could expire
+   *   meanwhile.
+   * - A new replica is noticed within a second. If the user may not run `INFO`, a busy store can take minutes, and a
+   *   start-up without a replica takes 500 ms longer.
+   *
+   * With `{ count }`, that many replicas must confirm within `timeout` (default `'100ms'`). If fewer do, the call
+   * retries until its `wait` ends, releases the key, and fails with `LockUnavailableError`. The store does not open
+   * with fewer replicas, or with a cluster client that has a `keyPrefix`.
    * @default undefined
    */
   readonly waitReplicas?: { readonly count: number; readonly timeout?: Duration | undefined } | false | undefined;

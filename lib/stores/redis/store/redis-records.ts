@@ -51,7 +51,18 @@ export type RedisRecordsOptions = Pick<
  * any topology. A process that waits for a call in flight is notified through pub/sub, on a connection that opens at
  * the first wait.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs.
+ * The store refuses a server that has neither an append-only file nor a replica, unless `allowDataLoss` is set. If the
+ * server has had a replica or been one, it only warns, so that instances can start during an incident. To Redis, a
+ * backup with `redis-cli --rdb` is a replica too.
+ *
+ * A process starts at most 64 calls per round trip to Redis, so that renewals are not held up. Further calls queue for
+ * up to `wait`, so keep that below the request's timeout. A cluster client and node-redis with Sentinel have no such
+ * limit.
+ *
+ * Redis deletes the record of a crashed call when its `lockTtl` ends, so its repeat emits no `possibleDuplicate`.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs. `+exists` is optional: it only
+ * recognizes the records of a later release.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */
