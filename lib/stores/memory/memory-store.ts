@@ -26,7 +26,10 @@ import { MemoryKey } from './memory-key.js';
 
 /** The options of {@link memoryStore}. */
 export interface MemoryStoreOptions {
-  /** The clock by which leases expire, such as `manualClock()` in tests. Default: the process's monotonic clock. */
+  /**
+   * The clock by which leases expire, such as `manualClock()` in tests. Pass the same one to the module. Default: the
+   * process's monotonic clock.
+   */
   readonly clock?: Clock;
   /**
    * Declares that the application always runs as one process. Without it, the store opens only if `NODE_ENV` is
@@ -45,6 +48,10 @@ const RULES = {
 /**
  * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. It
  * opens only if `singleProcess` is set, or `NODE_ENV` is `development` or `test`.
+ *
+ * Locks queue, expire and can be lost as they do on a server. Modules that share one store contend with each other, as
+ * separate processes would.
+ *
  * @throws LockOptionsError if an option is unknown or invalid
  */
 export function memoryStore(options?: MemoryStoreOptions): LockStore {

@@ -30,12 +30,25 @@ export interface MongodbOptions {
    * The name of the collection, which is created if it is missing. Processes must use the same one to exclude each
    * other.
    *
+   * A TTL index on `sweepAt` deletes a document about ten minutes after it has expired. Mongoose's `autoIndex` and
+   * `syncIndexes()` do not touch it. If you drop the collection, all locks are lost, and no document is deleted until
+   * the next start has restored the index. Do not write its documents in your own transactions: an open one delays
+   * other keys too, by up to `commandTimeout`.
+   *
    * @default 'distributed_lock' for locks, and 'idempotency_record' for records
    */
   readonly collection?: string | undefined;
   /**
-   * Further options of the driver's `MongoClient`, such as `tlsCAFile` or `maxPoolSize`. Here and in `url`, the store
-   * overrides read and write concerns, the read preference, retryable writes and timeouts.
+   * Further options of the driver's `MongoClient`, such as `tlsCAFile`, `auth` or `maxPoolSize`. The store does not see
+   * the options of Mongoose, so repeat `tls` here, or it connects without TLS. A certificate without `tls` is refused.
+   *
+   * `maxPoolSize` defaults to 20, and `maxIdleTimeMS` to 60,000. Two more connections monitor each server. Each
+   * connection serves one command at a time. In a burst, further calls queue in the process, newest first, for as long
+   * as their `wait` lasts. Renewals do not wait for them.
+   *
+   * Here and in `url`, the store overrides read and write concerns, the read preference, retryable writes, timeouts,
+   * `minPoolSize` and the options for decoding BSON. On a standalone server after 7.0, it waits for the journal, which
+   * the in-memory storage engine refuses.
    */
   readonly options?: object | undefined;
   /**

@@ -35,12 +35,25 @@ import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSe
 const DEFAULT_COLLECTION = 'distributed_lock';
 
 /**
- * Creates a store that keeps locks in MongoDB 5.0 or later, standalone or as a replica set. It uses the driver of
- * Mongoose if that is installed, and otherwise the package `mongodb`.
+ * Creates a store that keeps locks in MongoDB, standalone or as a replica set. It uses the driver of Mongoose if that
+ * is installed, and otherwise the package `mongodb`.
  *
  * A lock is a lease in the key's document. Writes go to the primary, and wait for a majority or, on a standalone
  * server, for the journal. Times are those of the server. Waiters poll, and a free key is reserved for the process that
  * has waited longest. Only exclusive locks are supported.
+ *
+ * Waiters poll every 10 to 250 ms, and so does an idle leader candidate. One poll a second is a write. A waiter that
+ * stalls for one to two seconds loses its position, so the store does not promise `fifo`, and one that crashes can
+ * block a free key for as long. From 8 concurrent acquisitions or releases on, up to 128 share one write and one read.
+ *
+ * A fencing token is the larger of the key's last token plus one and the server's time in microseconds. The last token
+ * is deleted with its document, so tokens decrease if the clock goes back by more than ten minutes.
+ *
+ * After an error of the server, a retry needs two writes, of which the first cancels the failed attempt. Through
+ * `mongos`, each can go to a router that has lost its shard, so calls can fail although other routers work.
+ *
+ * The user needs the role `readWrite`. The command-line tool needs only `read` to list and inspect locks. The start-up
+ * waits for up to `startupTimeout` while a primary is being elected or the database is being dropped.
  *
  * @example
  * ```ts

@@ -24,13 +24,27 @@ export interface EtcdCredentials {
 /** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
 export interface EtcdStoreOptions extends DataLossOptions {
   /**
-   * An existing `Etcd3` client (etcd3 1.1). The store never closes it or changes its options. The client picks a random
-   * member for each call, so prefer `hosts` for a cluster.
+   * An existing `Etcd3` client (etcd3 1.1). The store never closes it or changes its options, and the start-up log
+   * lacks its address.
+   *
+   * Prefer `hosts` for a cluster. The client picks a random member for each call, and avoids a member for 5 s after
+   * three failures. With a `ttl` below 15 s, an outage can therefore lose locks that `hosts` would have kept.
+   *
+   * Prefer `hosts` with authentication too. The client logs in again for each call that finds its token expired, on a
+   * connection that it never replaces. It also cannot start while its first host is silent.
    */
   readonly client?: EtcdClient | undefined;
   /**
-   * The client URLs of the members, such as `'http://localhost:2379'`, or `'https://…'` for TLS. The store creates one
-   * etcd3 client per member, and closes them at shutdown.
+   * The client URLs of the members, such as `'http://localhost:2379'`, `'https://…'` for TLS, or `'unix:/path'`. They
+   * take no credentials, path or parameters. The store creates one etcd3 client per member, and closes them at
+   * shutdown.
+   *
+   * It uses one member, and switches to the next when that fails. With the default `ttl`, the connection is closed
+   * about two minutes after the last lock, before a NAT gateway would forget it. While a member is unresponsive,
+   * attempts to connect to it accumulate, about one every `commandTimeout`.
+   *
+   * Behind etcd's gRPC proxy, use a `ttl` of 10 s or more. The proxy delays a keep-alive by up to 0.5 s, and a new
+   * proxy can drop its first reply.
    */
   readonly hosts?: string | readonly string[] | undefined;
   /** The credentials for etcd authentication. Only with `hosts`. */
@@ -40,13 +54,18 @@ export interface EtcdStoreOptions extends DataLossOptions {
   /** Additional etcd3 options, such as `grpcOptions`, but not `hosts`, `auth` or `credentials`. Only with `hosts`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks. @default
-   * 'lock'
+   * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks; `app` and
+   * `app/billing` share none.
+   *
+   * `lock/<SHA-256 of the key>/…` are the entries of a queue, each with the key, the owner token and the label.
+   * `lock/sessions/<lease>` marks a lease. A forced release creates and deletes `lock/sessions/<lease>/evicted`, to
+   * notify the holder. All of them are deleted with their lock or lease.
+   * @default 'lock'
    */
   readonly prefix?: string | undefined;
   /**
-   * The timeout of a request, including retries on other members. After it, etcd counts as unavailable. The default
-   * leaves time for a replicated write and for a leader election.
+   * The timeout of a request, including retries on other members. After it, etcd counts as unavailable, and a half-open
+   * connection is replaced. The default leaves time for a replicated write and for a leader election.
    * @default '2s'
    */
   readonly commandTimeout?: Duration | undefined;

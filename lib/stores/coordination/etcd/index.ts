@@ -11,7 +11,7 @@ export type { EtcdClause } from './etcd-dialect.js';
 export type EtcdLockStore = GuardingLockStore<EtcdClause>;
 
 /**
- * Creates a store that keeps locks in etcd 3.4 or later.
+ * Creates a store that keeps locks in etcd.
  *
  * A lock is an entry in the queue of its key. Locks with the same `ttl` share a lease, which is kept alive while the
  * process runs. Acquiring a free lock takes one transaction, and releasing it takes one request. Each waiter watches
@@ -19,6 +19,18 @@ export type EtcdLockStore = GuardingLockStore<EtcdClause>;
  *
  * A granted lock survives the loss of any minority of members. The fencing token is the entry's create revision. {@link
  * GuardingLockStore.guardTxn} makes etcd itself reject the writes of a stale holder.
+ *
+ * Use one `ttl` for a key. A caller that takes the place of one that has timed out keeps the `ttl` of that one, and a
+ * hand-off passes it on. `lock.extend()` is useful only with `renew: false`.
+ *
+ * If an entry is removed, the next process acquires the key at once. `forceRelease()` notifies the holder, but it
+ * learns of a manual removal only at its next renewal. An entry of a later release counts as exclusive.
+ *
+ * A process sends up to 64 acquisitions at a time. Further calls queue in the process, mostly newest first, and are
+ * dropped unsent when their `wait` ends or a request in flight fails.
+ *
+ * Lock in the main thread. A worker thread that blocks while idle, as Piscina's do, can keep its place in a queue for
+ * 30 s, and delay the waiters behind it.
  *
  * @example
  * ```ts

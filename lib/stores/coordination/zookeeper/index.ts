@@ -11,15 +11,25 @@ export type { ZookeeperClause } from './zookeeper-dialect.js';
 export type ZookeeperLockStore = GuardingLockStore<ZookeeperClause>;
 
 /**
- * Creates a store that keeps locks in ZooKeeper 3.5 or later.
+ * Creates a store that keeps locks in ZooKeeper. Its client, `node-zookeeper-client`, was last released in 2022.
  *
  * A lock is an ephemeral sequential node in the queue of its key. All locks of a process share one session, which is
- * kept alive while the process runs. `ttl` has no effect: a crashed process keeps its locks for `sessionTimeout`. Each
- * waiter watches the node ahead of its own, so waiters are served in arrival order and a release wakes only the next
- * one.
+ * kept alive while the process runs. A crashed process keeps its locks for `sessionTimeout`, and `ttl` ends a lock only
+ * with `renew: false`. Each waiter watches the node ahead of its own, so waiters are served in arrival order and a
+ * release wakes only the next one.
  *
  * A granted lock survives the loss of any minority of servers. The fencing token is the zxid that created the node.
  * {@link GuardingLockStore.guardTxn} makes ZooKeeper itself reject the writes of a stale holder.
+ *
+ * If a node is removed, manually or by `forceRelease()`, its holder is notified at once. A node of a later release
+ * counts as exclusive. Acquisitions beyond 64 at a time queue in the process, as with `etcdStore()`.
+ *
+ * After 2,147,000,000 entries, a key's sequence counter has to start again, which needs an empty queue. New calls then
+ * poll, in no particular order, until the current holders and waiters have left. Processes of release 0.1.0 do not wait
+ * for that, and can delay the others. Fencing tokens keep increasing.
+ *
+ * Lock in the main thread. A worker thread that blocks while idle, as Piscina's do, can keep its place in a queue for
+ * 30 s, and delay the waiters behind it.
  *
  * @example
  * ```ts

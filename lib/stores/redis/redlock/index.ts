@@ -7,8 +7,7 @@ export type { RedlockInstance } from './redlock-internals.js';
 export type { RedlockStoreOptions } from './redlock-options.js';
 
 /**
- * Creates a store that locks on a majority of 3, 5 or more independent Redis servers (6.0 or later), using the Redlock
- * algorithm.
+ * Creates a store that locks on a majority of 3, 5 or more independent Redis servers, using the Redlock algorithm.
  *
  * Locking continues while a minority of the servers is unavailable. To share locks with code that still uses the
  * `redlock` package, pass its instance as {@link RedlockStoreOptions.redlock}.
@@ -17,7 +16,12 @@ export type { RedlockStoreOptions } from './redlock-options.js';
  * for as long as the longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced
  * resource, or a consensus-based store.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs.
+ * `forceRelease()` is not atomic across the servers. If it misses one while the holder is restoring its vote there, the
+ * holder can keep the lock, so check the result with `inspect()`.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs. Without `INFO`, the store detects
+ * neither eviction nor a server that is listed under two addresses. Without pub/sub, a process that keeps reacquiring a
+ * key can starve the others.
  *
  * @example
  * ```ts

@@ -21,35 +21,54 @@ export interface RedlockStoreOptions extends DataLossOptions {
   /**
    * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or
    * later. They are the source of the settings: the store opens its own connections with `duplicate()`, and the
-   * application may close them at any time.
+   * application may close them at any time. A `keyPrefix` must be the same on all. Sentinel and cluster clients are
+   * refused.
    */
   readonly clients?: readonly RedisClient[] | undefined;
   /**
    * One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown.
+   *
+   * It refuses a server that is listed twice, a replica that accepts writes, a node of a larger cluster, and twemproxy.
+   * A single node is accepted with a warning, for a migration. A node that is unreachable at start-up also causes a
+   * warning, and joins when it is back, unless it evicts keys.
    */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
    * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its key names and
-   * duplicates of its clients, so locks of the instance and locks of the store exclude each other.
+   * duplicates of its clients, so locks of the instance and locks of the store exclude each other. An even number of
+   * nodes and Sentinel clients are accepted, because the old code already locks there. A Sentinel failover can lose a
+   * lock.
    *
-   * The store does not call the instance, and ignores its retry, drift and extension settings. It rejects an instance
-   * with a Cluster client or a custom acquire script, and does not open if its `db` setting differs from the database
-   * of its clients.
+   * The store does not call the instance, because `redlock` 4 reports a held key and an outage as the same error. It
+   * therefore ignores `retryCount`, `retryDelay`, `retryJitter`, `automaticExtensionThreshold`, `driftFactor`, and the
+   * listeners for `error` and `clientError`. Use `wait`, `pollInterval`, `renew` and the module's events instead. The
+   * store allows for the same clock drift as the package does by default.
+   *
+   * It rejects an instance with a Cluster client (use `redisStore()`), a custom acquire script, or clients of
+   * node-redis 4 or older (pass `urls` with `prefix: ''`). It does not open if the instance's `db` setting, which
+   * defaults to 0, differs from the database of its clients.
    */
   readonly redlock?: RedlockInstance | undefined;
   /** Additional options for the clients created from `urls`, such as `tls`, as for `redisStore()`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. With `''`,
-   * the Redis key is the lock key itself, as in the `redlock` package, and the holder's label is not stored.
+   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. Nested
+   * prefixes, such as `lock` and `lock:jobs`, can collide. With `''`, the Redis key is the lock key itself, as in the
+   * `redlock` package, and the holder's label is not stored. With the default, releases are published on
+   * `lock::released:KEY`, and forced releases also on `lock::released:`.
    *
    * If Nest's cache uses the same database, end the prefix with a colon, and do not reuse the cache's namespace.
-   * `cache.clear()` deletes the keys that start with `<namespace>::`, or without a namespace, those without `::`.
+   * `cache.clear()` deletes the keys that start with `<namespace>::`, or without a namespace, those without `::`. With
+   * `''`, the cache therefore needs a namespace.
    *
    * @default 'lock:', or '' with `redlock`
    */
   readonly prefix?: string | undefined;
-  /** The timeout of one request to one node. Keep it well below the shortest `ttl`. @default '200ms' */
+  /**
+   * The timeout of one request to one node, and so the longest that a call waits for a node that has just failed. Keep
+   * it well below the shortest `ttl`. It also applies with `redlock`, although that package has no such timeout.
+   * @default '200ms'
+   */
   readonly nodeTimeout?: Duration | undefined;
   /**
    * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost
