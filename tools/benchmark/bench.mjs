@@ -25,7 +25,7 @@ Options:
   --quick             few rounds and no warm-up: shows whether it works, not how fast
   --json <file>       also writes the results to a file
   --from <file>       reads the results from such a file instead of measuring
-  --page              writes all figures and charts of docs/performance.md; needs a complete run
+  --page              writes the tables and charts of docs/performance.md; with --only, those of these suites
   --help              this text`;
 
 const definitions = {
@@ -39,14 +39,16 @@ const definitions = {
 };
 const options = readOptions(usage, definitions, check);
 
-function check({ against, only, quick, page, 'round-trip': roundTrips }) {
+function check({ against, only, quick, from, page, 'round-trip': roundTrips }) {
   const unknown = only?.split(',').find((name) => !names.includes(name));
   if (unknown !== undefined) return `There is no benchmark "${unknown}". There are: ${names.join(', ')}.`;
   if (roundTrips !== undefined && !/^\d+(,\d+)*$/.test(roundTrips))
     return `--round-trip takes whole milliseconds, such as 0,2,20, not "${roundTrips}".`;
   if (against && (only || roundTrips)) return '--against has its own scenarios: leave out --only and --round-trip.';
-  if (page && (against || only || quick))
-    return '--page needs a complete run: leave out --against, --only and --quick.';
+  if (from && only) return '--from reads all results in the file: leave out --only.';
+  if (page && (against || quick)) return '--page needs publishable figures: leave out --against and --quick.';
+  const withoutTable = page ? only?.split(',').find((name) => !DEFAULT_SUITES.includes(name)) : undefined;
+  if (withoutTable !== undefined) return `The page has no generated table for "${withoutTable}": leave out --page.`;
   return undefined;
 }
 

@@ -5,25 +5,28 @@ import { barChart, THEMES } from './chart.mjs';
 import { DEFAULT_SUITES, loadSuite } from '../suites/index.mjs';
 
 /**
- * Replaces every figure and chart of `performance.md`. Each suite has a section between markers with its name.
+ * Replaces the tables and charts of the suites in a run, and keeps the others. Each suite has a section of
+ * `performance.md` between markers with its name.
  *
  * @param run the results, as `--json` writes them
  * @param docs the folder of the page
- * @throws if the run is quick or incomplete, or has problems
+ * @throws if the run is quick, has problems, or has a suite without a section
  */
 export async function writePage(run, docs) {
-  if (run.quick || run.problems.length > 0 || DEFAULT_SUITES.some((name) => run.results[name] === undefined))
-    throw new Error('The page needs a complete run without --quick and without problems. It was not changed.');
+  const names = Object.keys(run.results);
+  if (run.quick || run.problems.length > 0)
+    throw new Error('The page needs a run without --quick and without problems. It was not changed.');
+  const unknown = names.find((name) => !DEFAULT_SUITES.includes(name));
+  if (unknown !== undefined) throw new Error(`The page has no generated table for "${unknown}". It was not changed.`);
+
   const page = join(docs, 'performance.md');
   const folder = join(docs, 'performance');
-  writeFileSync(
-    join(folder, 'run.json'),
-    await prettier.format(JSON.stringify(run), { parser: 'json', printWidth: 120 }),
-  );
+  const record = join(folder, 'run.json');
+  const isComplete = names.length === DEFAULT_SUITES.length;
+  const published = isComplete ? run : withRerun(JSON.parse(readFileSync(record, 'utf8')), run);
 
-  const warning = run.busy ? '\n\n**The machine was busy during this run.**' : '';
-  let text = between(readFileSync(page, 'utf8'), 'machine', Object.values(run.machine).join(' · ') + warning);
-  for (const name of DEFAULT_SUITES) {
+  let text = between(readFileSync(page, 'utf8'), 'machine', describeRuns(published));
+  for (const name of names) {
     const { print, chart } = await loadSuite(name);
     const parts = [print(run.results[name], markdownTable)];
     if (chart) {
@@ -34,7 +37,25 @@ export async function writePage(run, docs) {
     }
     text = between(text, name, parts.join('\n\n'));
   }
+  writeFileSync(record, await prettier.format(JSON.stringify(published), { parser: 'json', printWidth: 120 }));
   writeFileSync(page, text);
+}
+
+/** Replaces some results of a complete run. `reruns` records where each of them was measured. */
+function withRerun(complete, { machine, busy, results }) {
+  const reruns = Object.fromEntries(Object.keys(results).map((name) => [name, { machine, busy }]));
+  return { ...complete, results: { ...complete.results, ...results }, reruns: { ...complete.reruns, ...reruns } };
+}
+
+/** Names the machine of the complete run, and of each later run what differs from it. */
+function describeRuns({ machine, busy, reruns = {} }) {
+  const warning = (isBusy) => (isBusy ? ' **The machine was busy during this run.**' : '');
+  const later = Object.entries(reruns).map(([name, rerun]) => {
+    const changes = Object.keys(rerun.machine).filter((part) => rerun.machine[part] !== machine[part]);
+    const setUp = changes.length === 0 ? 'the same set-up' : changes.map((part) => rerun.machine[part]).join(' · ');
+    return `The suite \`${name}\` was run separately, with ${setUp}.${warning(rerun.busy)}`;
+  });
+  return [`${Object.values(machine).join(' · ')}.${warning(busy)}`, ...later].join('\n\n');
 }
 
 /** Aligns the first column to the left and the others to the right. */
@@ -43,9 +64,9 @@ function markdownTable(head, rows) {
   return [line(head), line(head.map((_, column) => (column === 0 ? '---' : '--:'))), ...rows.map(line)].join('\n');
 }
 
-const picture = (file, { title, bars, format }) => `<picture>
+const picture = (file, { title }) => `<picture>
   <source media="(prefers-color-scheme: dark)" srcset="performance/${file}.dark.svg">
-  <img alt="${title}: ${bars.map(({ name, value }) => `${name}: ${format(value)}`).join('; ')}" src="performance/${file}.light.svg">
+  <img alt="${title}. The figures follow in a table." src="performance/${file}.light.svg">
 </picture>`;
 
 function between(text, name, content) {

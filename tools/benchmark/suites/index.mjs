@@ -20,7 +20,7 @@ export const SUITES = {
   jobs: { servers: ['redis'] },
   // Selected by --against.
   against: { servers: ['redis'], onRequest: true },
-  // The source of the table in docs/stores/redis-topologies.md.
+  // The source of the table in docs/safety.md.
   'redis-failover': { servers: ['redis'], onRequest: true },
   // Run by test/faults/locks/leaks.redis.spec.ts.
   leaks: { servers: ['redis'], onRequest: true },

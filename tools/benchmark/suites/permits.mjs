@@ -1,13 +1,17 @@
 import { ours, PEERS } from '../contestants/index.mjs';
 import { contended, describeLoad } from '../scenarios/contended.mjs';
-import { ms, rates } from '../support/format.mjs';
+import { ms, rates, runsOf } from '../support/format.mjs';
 
 export const title = 'Permits, compared with a mutex';
 
 const LOAD = { processes: 4, callers: 5, holdMs: 10 };
 const PERMITS = 5;
-/** Each run has a new key, on which the callers can settle at another rate. A mutex varies little, and has one run. */
-const RUNS = 5;
+/**
+ * Each trial has new processes, and one run as a mutex. It has several `runs` with permits, because the callers can
+ * settle at another rate on each new key. Both numbers are odd, so that a median is never the mean of two such rates.
+ */
+const PLAN = { trials: 3, runs: 3 };
+const QUICK = { trials: 1, runs: 1 };
 const STORES = ['redis', 'postgres', 'mysql', 'sqlite', 'etcd', 'zookeeper'];
 /** Holds of equal length can all end together, which leaves no waiter in their process for a hand-off. */
 const SPREAD_MS = 9;
@@ -20,27 +24,35 @@ const ROWS = [
 ];
 
 export async function run(context) {
-  const rows = [];
-  for (const { name, contestant, spreadMs } of ROWS) {
-    const start = contended({ ...LOAD, spreadMs, durationMs: context.quick ? 300 : 1_000 });
-    for (const { roundTrip, urls } of context.networks) {
+  const { trials, runs } = context.quick ? QUICK : PLAN;
+  const rows = ROWS.flatMap((row) =>
+    context.networks
       // SQLite has no network, and without a round trip a hand-off makes little difference.
-      if (roundTrip > 0 ? contestant.store === 'sqlite' : spreadMs) continue;
+      .filter(({ roundTrip }) => (roundTrip > 0 ? row.contestant.store !== 'sqlite' : !row.spreadMs))
+      .map((network) => ({ ...row, ...network, mutex: [], permits: [] })),
+  );
+  // The trials of a row are far apart, so that a change in the machine's speed affects all rows alike.
+  for (let trial = 0; trial < trials; trial += 1) {
+    for (const { contestant, spreadMs, urls, mutex, permits } of rows) {
+      const start = contended({ ...LOAD, spreadMs, durationMs: context.quick ? 300 : 1_000 });
       const runner = await start(contestant, { ...context, ...urls });
       await runner.warmUp();
       const [turn] = runner.phases;
-      const mutex = await turn();
-      const permits = [];
-      while (permits.length < (context.quick ? 1 : RUNS)) permits.push((await turn(PERMITS)).rate);
+      mutex.push((await turn()).rate);
+      for (let count = 0; count < runs; count += 1) permits.push((await turn(PERMITS)).rate);
       await runner.stop();
-      rows.push({ name, roundTrip, mutex: mutex.rate, permits });
     }
   }
-  return rows;
+  return rows.map(({ name, roundTrip, mutex, permits }) => ({ name, roundTrip, mutex, permits }));
 }
 
 export const print = (rows, render) =>
   render(
-    [describeLoad(LOAD), 'round trip', 'mutex, holds/s', `${PERMITS} permits, holds/s`],
-    rows.map(({ name, roundTrip, mutex, permits }) => [name, ms(roundTrip), Math.round(mutex), rates(permits)]),
+    [
+      describeLoad(LOAD),
+      'round trip',
+      `mutex, holds/s (${runsOf(rows[0].mutex)})`,
+      `${PERMITS} permits, holds/s (${runsOf(rows[0].permits)})`,
+    ],
+    rows.map(({ name, roundTrip, mutex, permits }) => [name, ms(roundTrip), rates(mutex), rates(permits)]),
   );

@@ -10,8 +10,11 @@ export const times = ({ estimate, low, high }) => `${estimate.toFixed(2)} × (${
 /** Formats the ratio of two samples, with the range of its trials. */
 export const ratio = (values, baseline) => (values === baseline ? 'baseline' : times(medianRatioOf(values, baseline)));
 
-/** Formats the median of some rates, with their range. */
+/** Formats the median of some rates, with their range if there are several. */
 export function rates(values) {
   const [middle, low, high] = [median(values), Math.min(...values), Math.max(...values)].map(Math.round);
-  return `${middle} (${low}–${high})`;
+  return values.length === 1 ? String(middle) : `${middle} (${low}–${high})`;
 }
+
+/** Says how many runs a median is taken from. */
+export const runsOf = ({ length }) => (length === 1 ? 'one run' : `${length} runs`);
