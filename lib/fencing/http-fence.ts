@@ -23,7 +23,24 @@ export interface RemoteFence {
  * Returns the headers that pass a lock's token and percent-encoded key to another service. Send them with the request
  * that reads, and with the request that writes.
  *
+ * The request that reads should be a `POST`, because it stores the token and must not be served from a cache.
+ *
  * @throws LockOptionsError when the lock's store has no fencing tokens
+ * @example
+ * ```ts
+ * const headers = fencingHeaders(lock);
+ * const read = await fetch(`${url}/read`, { method: 'POST', headers });
+ * if (!read.ok) throw new Error(`The read failed with status ${read.status}`);
+ * const { balance } = (await read.json()) as Account;
+ *
+ * const body = JSON.stringify({ balance: Number(balance) + 10 });
+ * const written = await fetch(url, {
+ *   method: 'PUT',
+ *   headers: { ...headers, 'content-type': 'application/json' },
+ *   body,
+ * });
+ * if (!written.ok) throw new Error(`The write failed with status ${written.status}`);
+ * ```
  */
 export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; readonly [KEY]: string } {
   return { [TOKEN]: String(tokenOf(lock, 'fencingHeaders()')), [KEY]: encodeURIComponent(lock.key) };
@@ -34,7 +51,35 @@ export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; r
  * Call `read()` in the handler that reads. A handler that stores a value computed by the caller must not call it: that
  * would accept a value from an unprotected read. Use it for trusted callers only, since a request can carry any token.
  *
+ * A large forged token would lock out every legitimate holder. The service keeps no state between the two requests, so
+ * they may reach different instances.
+ *
  * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is malformed
+ * @example
+ * ```ts
+ * @Controller('accounts/:id')
+ * @UseGuards(InternalServiceGuard) // your authentication of other services
+ * export class AccountController {
+ *   constructor(private readonly dataSource: DataSource) {}
+ *
+ *   @Post('read')
+ *   async read(@Param('id') id: string, @Headers() headers: HeadersLike) {
+ *     const row = await this.account(id, headers).read(['balance']);
+ *     if (!row) throw new NotFoundException();
+ *     return row;
+ *   }
+ *
+ *   // Do not call read() here: that would accept a balance from an unprotected read.
+ *   @Put()
+ *   async update(@Param('id') id: string, @Headers() headers: HeadersLike, @Body('balance') balance: number) {
+ *     await this.account(id, headers).update({ balance });
+ *   }
+ *
+ *   private account(id: string, headers: HeadersLike) {
+ *     return fencedRow<Account>(this.dataSource, fencingFrom(headers), { table: 'account', where: { id } });
+ *   }
+ * }
+ * ```
  */
 export function fencingFrom(headers: HeadersLike): RemoteFence {
   const token = read(headers, TOKEN);

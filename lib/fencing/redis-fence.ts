@@ -74,6 +74,9 @@ return {1, reply}`;
  * `write()`. The token is stored in `{key}::fencing-token`, or in `key::tagged-fencing-token` if the key has a hash
  * tag. On a cluster, the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
  *
+ * If the token has expired or was evicted, writes are refused until the next `read()`. Fencing does not make Redis
+ * durable: a failover can lose recent tokens and writes.
+ *
  * @example
  * ```ts
  * const stock = fencedKey(redis, lock, 'stock:42');

@@ -19,11 +19,16 @@ export interface FencedRowOptions {
 /**
  * A row as one holder accesses it. `Row` describes the values of the driver: the column types of an ORM do not apply.
  * Errors of the driver, such as serialization failures, pass through unchanged.
+ *
+ * `Row` is not checked. A `BIGINT` or `NUMERIC` column usually arrives as a string, so convert it before you add to it:
+ * with `Number()`, or above 2^53 with `BigInt()`.
  */
 export interface FencedRow<Row extends object = Record<string, unknown>> {
   /**
    * Stores the holder's token in the row and reads `columns`. From then on, earlier holders cannot update the row.
    * Compute the update from this result, never from an earlier read.
+   *
+   * A missing row cannot store a token. Insert it with its initial values, ignoring a duplicate key, then read it.
    *
    * @returns the columns as the driver parses them, or `undefined` if the row does not exist
    * @throws LockFencedError when a later holder has read the row
@@ -33,6 +38,9 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
   read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;
   /**
    * Writes `values` if the row still has the holder's token. One `read()` allows any number of updates.
+   *
+   * Pass JSON and arrays as strings, and a date as a string in the time zone of its column. better-sqlite3 takes
+   * neither dates nor booleans. An update that changes no value succeeds, with or without MySQL's `FOUND_ROWS` flag.
    *
    * @throws LockFencedError when the row was read by a later holder, was not read with this token, or does not exist;
    *   nothing was written
@@ -45,6 +53,18 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
 /**
  * Protects a read-modify-write of one row against holders that have lost their lock: call `read()`, then
  * `update()`. The token is stored in the row, so the two may use different connections, transactions or processes.
+ *
+ * `db` must be the primary of PostgreSQL, MySQL, MariaDB, or SQLite 3.35 or later.
+ *
+ * A transaction is optional. Call `read()` outside of one if the work is slow: it locks the row until the commit, so a
+ * paused holder would block its successor. To protect other writes too, run them in one transaction with
+ * `fencedRow(tx, …).update()`, and let its error roll the transaction back. Every isolation level is safe. Above
+ * `READ COMMITTED`, either holder may get the database's serialization error instead; retry from `read()`.
+ *
+ * Keep your ORM from writing the fence and the protected columns. With `update: false`, TypeORM ignores a column in
+ * `save()` and `update()`, but the `upsert()` of version 0.3 still writes it. MikroORM's `flush()` and Sequelize's
+ * `save()` write only the properties that you have changed, but their `upsert()` writes all that it is given. Of the
+ * ways to declare the column, only TypeORM's is tested.
  *
  * @example
  * ```ts
