@@ -17,6 +17,8 @@ const readTime = rules.check<Date | number>(
  * once among the objects that share a store, and the method finds it in `currentTick()`. Retries follow without their
  * delay, and missed ticks are not caught up on.
  *
+ * The ticks of a durable job run only in order, so a test of an earlier tick needs a new store, or a reset.
+ *
  * @param instance a provider of an application, or a result of `withTestLocks()`
  * @returns the method's result, or `undefined` if the tick was skipped
  * @throws the error of the last attempt

@@ -20,6 +20,15 @@ interface Alarm {
 /**
  * Creates a clock for unit tests, so that the test decides when leases expire, waits time out and renewals run.
  *
+ * Pass it to `testLocks()` or `fakeLockService()`. Jobs and leader elections then use it too, but the scheduled time of
+ * a job follows `Date`, and `shutdownTimeout` does not follow it either. For idempotency, use the options
+ * `{ ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
+ *
+ * A test runner's fake timers can be on at the same time, and `app.close()` returns without advancing them once the
+ * last call has ended. With a real server, call `useRealTimers()` first, because fake timers would time out the
+ * requests and hold back the retries. With Sinon or `node:test`, import this package before you enable fake timers, or
+ * `init()` hangs if there is a leader.
+ *
  * @example
  * ```ts
  * const clock = manualClock();

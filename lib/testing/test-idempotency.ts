@@ -16,6 +16,14 @@ export interface TestIdempotency extends IdempotencyModuleOptions {
  * handler whose key comes from the request, such as one with `header()`: the handler then runs without a record.
  * Requests are served as in production.
  *
+ * The options have a single record store. If a method names another, replace `records` with
+ * `{ default: memoryRecords(…), archive: memoryRecords(…) }`. `reset()` covers all of them. Applications that are given
+ * the same store share its records until the last of them closes.
+ *
+ * A mock, such as one from `createMock()`, cannot be stored as a result, so a test of a replay must mock plain data.
+ * Under Jest, a date in a replayed result is not an `instanceof Date`, because Node.js creates it outside Jest's
+ * sandbox. `expect.any(Date)` therefore fails, but `toEqual()` with a date passes.
+ *
  * @example
  * ```ts
  * const idempotency = testIdempotency();

@@ -28,6 +28,8 @@ export interface TestLocksOptions {
   /**
    * The guarantees that the store reports, for code that requires `guarantee: 'correctness'`. Default: those of a
    * memory store.
+   *
+   * To satisfy `'correctness'`, pass `{ reach: 'network', survivesFailover: true }`.
    */
   readonly guarantees?: Partial<StoreGuarantees>;
 }
@@ -71,6 +73,12 @@ export interface OutageOptions {
 /**
  * Creates an in-memory store that a unit or e2e test controls. Modules that share its {@link TestLocks.options} contend
  * with each other as separate processes would. Works with any test runner.
+ *
+ * Closing one of those modules does not affect the others. To name one, use
+ * `{ ...locks.options, instance: 'other:1' }`.
+ *
+ * The options have a single store. For locks that name another, call `testLocks()` again, with the same `clock` if
+ * there is one, and replace `store` with `stores: { default: store, archive: archive.options.store }`.
  *
  * @example
  * ```ts
@@ -184,6 +192,9 @@ export class TestLocks {
    * Frees every key (even one kept by `minHold`), ends any outage and clears {@link taken}. Call it after each test.
    * Holders lose their locks, as with {@link lose}. A call that is still waiting gets its key, and a leader campaigns
    * again.
+   *
+   * A leader logs the loss as an error, and appears in {@link taken} when it is elected again. After a simulated
+   * outage, it first pauses for a third of its `ttl`, so give a test of a leader its own application.
    */
   reset(): void {
     const holds = [...this.#holds.values()];
