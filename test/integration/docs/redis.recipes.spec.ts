@@ -59,9 +59,46 @@ afterAll(async () => {
   await server.stop();
 });
 
-/** Returns the class of that name from the page. */
+/** The code of the recipes that the page describes without an example. */
+const FIXTURES: Readonly<Record<string, string>> = {
+  InvoicesController: `
+@Controller('invoices')
+export class InvoicesController {
+  @Post(':id/send')
+  @DistributedLock('invoice:<ctx.user.tenantId>:<id>')
+  async send(@Param('id', ParseIntPipe) id: number) {}
+}`,
+  CheckoutController: `
+@Injectable()
+export class CartOwnerGuard implements CanActivate {
+  constructor(private readonly carts: Carts) {}
+
+  canActivate(context: ExecutionContext) {
+    const { user, params } = context.switchToHttp().getRequest();
+    return this.carts.belongsTo(Number(params.cartId), user.id);
+  }
+}
+
+@Controller('carts')
+export class CheckoutController {
+  constructor(private readonly carts: Carts) {}
+
+  @Post(':cartId/checkout')
+  @UseGuards(CartOwnerGuard)
+  @DistributedLock('checkout:<cartId>', { wait: 0, minHold: '10s' })
+  async checkout(@Param('cartId', ParseIntPipe) cartId: number) {
+    await this.carts.charge(cartId);
+  }
+}`,
+};
+
+/** Returns the class of that name from the page or the fixtures. */
 async function classNamed(name: string): Promise<Type> {
-  const example = exampleWith(`class ${name} `, 'docs/guides/recipes.md');
+  const code = FIXTURES[name];
+  const example =
+    code === undefined
+      ? exampleWith(`class ${name} `, 'docs/guides/recipes.md')
+      : { file: name, line: 1, language: 'ts', info: '', code };
   return (await (runnable(example, SCOPE) as () => Promise<Record<string, Type>>)())[name]!;
 }
 
