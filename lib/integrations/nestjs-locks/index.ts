@@ -13,6 +13,9 @@ interface LockSourceRegistry {
  * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up, with retries
  * for up to 30 s, and closes it at shutdown.
  *
+ * Closing releases no lease. On etcd, the lock of a stopped process expires after 1 to 1.5 times its `ttl`, and after
+ * two seconds at the earliest.
+ *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
  * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, MongoDB, SQLite or memory
  * @throws LockOptionsError when the store lacks either

@@ -26,7 +26,7 @@ it.each([
   ['redis-semaphore', 'mutex:order:7'],
   ['murlock', 'Example:pay:7'],
   ['nestjs-simple-redis-lock', 'lock:order:7'],
-])('the examples of %s run, under the keys that the page names', (name, key) => {
+])('a migration from %s changes the key in Redis', (name, key) => {
   expect(seen[`${name}, old`]).toEqual([key]);
   expect(seen[`${name}, new`]).toEqual(['{lock::order:7}']);
 });

@@ -1,4 +1,4 @@
-// Runs the examples of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis
+// Runs the migrations of docs/guides/migrating.md against the real packages, and prints as JSON what is in Redis
 // meanwhile. Not in Jest, which cannot load Nest 12 from the CommonJS of these packages.
 import 'reflect-metadata';
 import { ConflictException, Injectable } from '@nestjs/common';
@@ -11,7 +11,8 @@ import { withTestLocks } from 'nestjs-distributed-lock/testing';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { LOCK_RUNTIME } from '../../../lib/nest/runtime-ref.js';
-import { examples, pages, runnable, type Example } from '../documentation.js';
+import { exampleWith, runnable, type Example } from '../documentation.js';
+import { SAMPLES } from './migrating-samples.js';
 
 /* eslint-disable @typescript-eslint/no-explicit-any -- Half of these packages have no types, or types of another Nest. */
 const load = createRequire(resolve('tools/benchmark/package.json')) as (name: string) => any;
@@ -20,15 +21,8 @@ const core = load('@nestjs/core');
 const url = process.argv[2]!;
 const redis = new Redis(url);
 
-const page = 'docs/guides/migrating.md';
-const lines = pages()
-  .find(({ file }) => file === page)!
-  .text.split('\n');
-/** The examples below the heading that names a package: the old one, the new one, and so on. */
-function below(name: string): readonly Example[] {
-  const from = lines.indexOf(`## From ${name}`);
-  const next = lines.findIndex((text, index) => index > from && text.startsWith('## '));
-  return examples('ts').filter(({ file, line }) => file === page && line > from && line < next);
+function sample(name: string, when: 'before' | 'after'): Example {
+  return { file: `${name}, ${when}`, line: 1, language: 'ts', info: '', code: SAMPLES[name]![when] };
 }
 
 const seen: Record<string, unknown> = {};
@@ -47,7 +41,7 @@ const locks = app.get(LockService);
 /** Runs the new example: statements, members of a class, or a class. */
 async function runNew(name: string): Promise<void> {
   const shop = shopFor(`${name}, new`);
-  const example = below(name)[1]!;
+  const example = sample(name, 'after');
   const made = runnable(example, { DistributedLock, Injectable }) as any;
   if (!example.code.includes('@DistributedLock')) return made.call({ locks, shop });
   const Service = made.name === 'Example' ? made : (await made()).OrderService;
@@ -55,7 +49,7 @@ async function runNew(name: string): Promise<void> {
 }
 
 async function runOld(name: string, scope: Record<string, unknown>): Promise<void> {
-  await (runnable(below(name)[0]!, { redis, ...scope }) as any).call({ shop: shopFor(`${name}, old`) });
+  await (runnable(sample(name, 'before'), { redis, ...scope }) as any).call({ shop: shopFor(`${name}, old`) });
 }
 
 const SET_NX = 'your own `SET NX` lock';
@@ -82,8 +76,11 @@ await beside.close();
 await runOld('redis-semaphore', createRequire(import.meta.url)('redis-semaphore'));
 
 const murlock = load('murlock');
-const OrderService = runnable(below('murlock')[0]!, murlock) as new () => object;
-const WithBoth = runnable(below('murlock')[2]!, { ...murlock, DistributedLock }) as new () => object;
+const OrderService = runnable(sample('murlock', 'before'), murlock) as new () => object;
+const WithBoth = runnable(exampleWith('@MurLock', 'docs/guides/migrating.md'), {
+  ...murlock,
+  DistributedLock,
+}) as new () => object;
 for (const each of [OrderService, WithBoth]) common.Injectable()(each);
 // This application runs on another copy of Nest, so it cannot import LockModule. It receives what that module would
 // inject.
@@ -100,7 +97,7 @@ await murApp.close();
 
 const simple = load('nestjs-simple-redis-lock');
 const service = new simple.RedisLockService({ getClient: () => redis }, {});
-const made: any = await (runnable(below('nestjs-simple-redis-lock')[0]!, { ...simple, Injectable }) as any)();
+const made: any = await (runnable(sample('nestjs-simple-redis-lock', 'before'), { ...simple, Injectable }) as any)();
 await new made.OrderService(service, shopFor('nestjs-simple-redis-lock, old')).pay('7');
 await service.lock('busy');
 class GivesUp {
