@@ -28,23 +28,51 @@ export interface IdempotencyOutcome {
   readonly result?: unknown;
   /** The error, if the callback threw. */
   readonly error?: unknown;
-  /** The status of a route handler's response, unless none was sent for this outcome. */
+  /**
+   * The status of a route handler's response, unless none was sent for this outcome.
+   *
+   * It is `undefined` if an interceptor responds before the method has ended, as a timeout does. If that outcome is
+   * recorded, its repeats receive status 410.
+   */
   readonly status?: number | undefined;
 }
 
 export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
-  /** How long a result is kept and replayed to calls with the same key, at most 365 days. @default '24h' */
+  /**
+   * How long a result is kept and replayed to calls with the same key, at most 365 days.
+   *
+   * On a module or a decorator, it needs a unit.
+   *
+   * @default '24h'
+   */
   readonly retain?: Duration;
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
    * blocks the key. Default: 20 s, or more on a store whose failover needs it: 70 s on Redis Sentinel and Cluster, and
    * 60 s on MongoDB.
+   *
+   * No call starts while a round trip to the store takes two thirds of it or more. On a SQL store, a call that waits
+   * over a third of it for a connection needs another statement, to renew its lease, so raise it if you expect large
+   * bursts.
    */
   readonly lockTtl?: Duration;
   /**
    * The maximum time that a call keeps its key, so that a hung callback cannot block it indefinitely. The callback is
    * not interrupted, so **a repeated call can then run it a second time**. A late result is recorded only if no
    * repeat has taken the key over.
+   *
+   * It counts from the acquisition of the key until the call begins to store its record, so it includes the wait for a
+   * `@DistributedLock()` below, and a handler's interceptors. A call that reaches it logs a warning, emits
+   * `possibleDuplicate`, and keeps its other locks. A shutdown no longer waits for it. When that call ends:
+   *
+   * - If the key is free, its outcome is recorded as usual. A failure is thrown, and leaves the key as it is.
+   * - If a repeat has been recorded, the late call returns that result, but a route sends its own response.
+   * - If a repeat is running, the late call waits for it, for the longer of `wait` and `lockTtl`. After that, it
+   *   returns its own result without a record.
+   *
+   * It does not let an interceptor's `retry()` overtake a hung attempt of the same HTTP request, because both would
+   * write to one response. Decorate a service method for that.
+   *
    * @default Infinity
    */
   readonly maxHold?: Duration;
@@ -53,17 +81,30 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. Default: 10 s more than the
    * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process. For a decorated event
    * handler, it is 5 min.
+   *
+   * Keep it above `lockTtl` plus the duration of the callback. After a crash, a `@DistributedLock()` on the same method
+   * stays locked for its own `ttl`, and a repeat fails with 423 unless that lock's `wait` is longer.
+   *
+   * A request whose client has disconnected keeps waiting, but newer requests go ahead of it. If the first call leaves
+   * no record, one waiting call runs, and the others keep waiting.
    */
   readonly wait?: Duration;
   /**
    * The maximum number of calls in this process that may queue for the key behind the first one. Further calls fail
    * with `IdempotencyConflictError` instead of waiting, or with `LockUnavailableError` if the store is failing.
+   *
+   * Such a call still receives a record that is complete. A store counts as failing if it has not replied for a second.
+   * Set `Infinity` if your own code makes many calls with one key, as in a `Promise.all()` over rows.
+   *
    * @default 100
    */
   readonly maxWaiters?: number;
   /**
    * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
    * `IdempotencyMismatchError`. A class instance is refused with `LockOptionsError`, because its content may be hidden.
+   *
+   * The order of properties, and of the entries of maps and sets, does not matter. An `ObjectId` counts as its hex
+   * string. A property that is `undefined` counts as absent, so a deploy can add an optional field without a default.
    */
   readonly fingerprint?: unknown;
   /** The name of the record store, if the module has several. @default 'default' */
@@ -74,11 +115,19 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
    * Default: successes. Under a `header()` key, also responses with a 4xx status other than 401, 408, 423, 425, 429 and
    * 499. If it throws, or returns `undefined` or a promise, an error is logged, and the default applies.
+   *
+   * For example, `({ error }) => !error || error instanceof ConflictException` also records a conflict. Outside HTTP,
+   * only Nest's built-in exception classes can be replayed, and after any other error repeats fail with status 410. On
+   * a route, a function that requires a successful `status` lets the method run again if an interceptor or the
+   * serialization has failed after it.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
   /**
    * Whether the call may run in a transaction of its caller, although a rollback leaves its record. Set it for work
    * that a rollback does not undo either, such as a charge. Otherwise such a call is refused.
+   *
+   * A handler under a transaction interceptor does not need it, because its record waits for the commit.
+   *
    * @default false
    */
   readonly ignoreTransaction?: boolean;
@@ -90,11 +139,19 @@ export interface IdempotencyEncryption {
    * expired.
    */
   readonly keys: Readonly<Record<string, Buffer | string>>;
-  /** The ID of the key that encrypts new records. */
+  /**
+   * The ID of the key that encrypts new records.
+   *
+   * To rotate a key, deploy three times. First add the new one to `keys`. Once all instances have it, make it
+   * `current`. Once the longest `retain` has passed, remove the old one.
+   */
   readonly current: string;
   /**
    * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status
    * 410. Remove it once they have expired, because anyone who can write to the store can forge such a record.
+   *
+   * During the deploy that enables encryption, old instances respond to repeats of new records with 410.
+   *
    * @default false
    */
   readonly allowUnencrypted?: boolean;
@@ -107,6 +164,10 @@ export interface IdempotencyModuleOptions extends Pick<
   /**
    * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
    * includes `default`.
+   *
+   * A repeat takes one round trip, and a first run costs about as much as a locked call. Redis and PostgreSQL notify
+   * waiting calls, and MySQL and SQLite are polled. A second application on one store needs other operation names, or
+   * its own prefix or table.
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /**
@@ -119,22 +180,34 @@ export interface IdempotencyModuleOptions extends Pick<
    * A function of the HTTP request that returns the identity of its caller. A recorded response is replayed only to the
    * same caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or
    * a subdomain. Default: the ID of `request.user`.
+   *
+   * For a gateway, it receives the handshake of socket.io. After a deploy that changes its results, repeats of earlier
+   * requests receive status 422.
    */
   readonly scope?: IdempotencyScope;
   /**
    * The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls
    * fail with status 410.
+   *
+   * The same happens if the store refuses a record of 64 kB or more, although it still renews the call's lease. A
+   * record is a third larger than its result, so MongoDB's limit of 16 MB allows about 12 MB. On MySQL, check
+   * `max_allowed_packet`.
+   *
    * @default 1_000_000
    */
   readonly maxSize?: number;
   /**
-   * Response headers to replay besides the standard ones, such as `Content-Type` and `Location`. `Set-Cookie` is
+   * Response headers to replay besides `Cache-Control`, `Content-Disposition`, `Content-Language`, `Content-Location`,
+   * `Content-Range`, `Content-Type`, `ETag`, `Expires`, `Last-Modified`, `Link`, `Location` and `Vary`. `Set-Cookie` is
    * refused.
    */
   readonly replayHeaders?: readonly string[];
   /**
    * How long the start-up retries a record store that is unreachable or not ready. The first failure after that time
    * ends the start-up, so with `0` nothing is retried. A wrong password, database or option never is.
+   *
+   * The record stores are opened after the stores of `LockModule`, which has its own limit.
+   *
    * @default '30s'
    */
   readonly startupTimeout?: Duration;
@@ -149,7 +222,10 @@ export interface IdempotencyModuleOptions extends Pick<
    * @default '8s'
    */
   readonly shutdownTimeout?: Duration;
-  /** The keys for encrypting stored results with AES-256-GCM. Default: no encryption. */
+  /**
+   * The keys for encrypting stored results with AES-256-GCM, as in `{ keys: { k1 }, current: 'k1' }`. Idempotency keys
+   * and fingerprints are not encrypted. Default: no encryption.
+   */
   readonly encryption?: IdempotencyEncryption;
   /**
    * The result of `openTelemetry()`, to count calls by outcome, and possible duplicates. Default: none.

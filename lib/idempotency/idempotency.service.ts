@@ -35,6 +35,9 @@ export class IdempotencyService {
    * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
    * external services too, or use `onceInTransaction()` for effects in your database.
    *
+   * A callback must not call itself with the same key, as in a recursive retry, which fails with `LockOptionsError`.
+   * Retry in a loop instead.
+   *
    * @throws IdempotencyConflictError if the first call does not end within `wait`, or `maxWaiters` calls are waiting
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
    * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
@@ -62,6 +65,12 @@ export class IdempotencyService {
 
   /**
    * Returns the record of `run()` or of an `@Idempotent()` method, or `undefined` if the key has none.
+   *
+   * Without `operation`, it tries `run()`, the operations of this application, and every template whose placeholders
+   * stand between the key's colons. It does not see the records of `onceInTransaction()`.
+   *
+   * Build the key with `lockKey` if an ID can contain a colon. An ID in upper and in lower case, and a header with and
+   * without quotes, find the same record. Pass an ID in mixed case as it was sent.
    *
    * @param key the key of the call, such as `refund:7`. For a `header()` key, either the value of the header, with
    *   `operation` and `scope`, or the JSON array that logs and events show

@@ -27,6 +27,9 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    * The name of the operation, which keeps its records apart from those of other methods. It is required for a key
    * function. Default: the template, without the names of its arguments. If a class is provided several times,
    * distinguish its instances with a property, as in `'sync:<this.region>'`. A new name starts without records.
+   *
+   * Transient, request-scoped and lazily loaded instances of a class count as one operation, so they need such a
+   * property too if they do different work.
    */
   readonly name?: string;
   /**
@@ -39,11 +42,47 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same identity,
    * or with `'global'` everybody who has the key. Any other caller receives status 422. Default: the `scope` of the
    * module, with the caller's tenants.
+   *
+   * If neither is set, the user is the first of `id`, `_id`, `sub`, `userId`, `user_id`, `uid`, `uuid`, `oid`, `email`,
+   * `username` and `slug` in `request.user`, `request.auth` or a socket's `data.user`. A user without any of them is
+   * compared whole, except for the fields of its token or session.
+   *
+   * A tenant is a property of the user or the request, or a header, whose name ends in `tenant`, `org`, `organization`,
+   * `account`, `workspace`, `company` or `merchant`, with or without `id`. One of the user counts only if both requests
+   * have it, because the first call may have created it.
+   *
+   * If the key names an account, its members share the result: the user is left out, also from a module's scope such as
+   * `acme:7`. Without `request.user`, that whole scope is left out. A key names an account if it reads the user, as in
+   * `<ctx.user.teamId>`, or a tenant. A value from the client, such as `:accountId` in the path, counts only if it is
+   * one of the caller's tenants.
+   *
+   * If a scope returns nothing and there is no user, `Authorization`, `X-API-Key` and session cookies are compared
+   * instead, so that a typo does not make all callers one. That does not apply to a webhook.
+   *
+   * The handler of a message knows its caller through a `@ConnectedSocket()` or `@Ctx()` parameter, or an interceptor.
+   * Without those, only its content is compared.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**
    * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
    * first, or `null` for none. On a handler, it replaces the default: the content of the request.
+   *
+   * Convert a DTO with `{ ...dto }`, or with `instanceToPlain(dto)` if it is nested. If the function returns
+   * `undefined`, a handler compares its content, and any other method fails with `LockOptionsError`.
+   *
+   * The content is the body, the query and multer's uploads, the arguments of a resolver, or the payload of a message.
+   * It is read after the pipes, so a pipe that adds a timestamp must return a copy. A body that is not parsed by then
+   * cannot be compared. Under a template or a key function, these parts are left out:
+   *
+   * - The top-level fields `timestamp`, `ts`, `sentAt`, `nonce`, `sign`, `signature`, `attempt`, `attempts`, `traceId`,
+   *   `correlationId`, `notify_time` and `pending_webhooks`, in any case, and also with an underscore.
+   * - The claims of a `user` field that change with its token, such as `iat`. If the user is known, also the fields
+   *   `accessToken`, `jwt`, `authorization` and `authentication`.
+   * - All of a webhook's content. A route counts as a webhook if its key has `<event.id>`. In a request without a user
+   *   or a scope, it is enough that the key reads a field named `id` or `uuid`, or a name that contains `event`,
+   *   `message`, `notice`, `notif`, `deliver`, `webhook` or `callback`.
+   *
+   * For a record of 0.1.0, only the fingerprint is compared.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
 }
@@ -80,6 +119,9 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
 /**
  * Runs a route once for each key that its client sends. On a controller, it covers every route that writes, unless that
  * has an `@Idempotent()` of its own.
+ *
+ * That includes inherited routes, and the requests to an `@All()` route that write. A subclass that adds such routes
+ * needs the decorator too. A route that other code calls runs without a record of its own.
  */
 export function Idempotent(key: HeaderKey, options?: IdempotentOptions): RefusesVoid & MethodDecorator & ClassDecorator;
 /** Exempts a route from the `@Idempotent()` of its controller. */
@@ -96,6 +138,30 @@ export function Idempotent(key: false): MethodDecorator;
  * Each method has its own records. A template names the operation, and a key function needs the option `name`.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
+ *
+ * A key that reads a header must also identify the client, or one client could send the key of another. The start-up
+ * checks that, but cannot see custom parameter decorators, services, or the properties that a key function reads. A
+ * UUID or an ObjectId is one key in upper and in lower case. One in upper case takes two records, because 0.1.0 looks
+ * for it under that spelling.
+ *
+ * On Express, Fastify and `@nestjs/platform-node`, a response is recorded after serializers and filters, and ends after
+ * the record is stored, unless the handler sends it itself. Compression middleware and Fastify's `onSend` hooks run
+ * again for a replay.
+ *
+ * If a route streams through `@Res()`, use `await pipeline(source, res)`, or call `res.destroy()` when the stream
+ * fails. Otherwise the client can take a truncated body for a success. From version 12.8, Nest aborts the response of a
+ * handler that throws, after 5 s if only headers were sent. It receives the error only after the record store has
+ * replied, however, so a `finally` block can end the stream first.
+ *
+ * If an interceptor fails after the method, as in a failed commit, repeats receive status 410. A route runs again
+ * instead if the error becomes a final 4xx response, such as 404 or 409, unless it has a `header()` key. An
+ * interceptor's `retry()` runs a failed method again. After a `timeout()`, it receives the first run's result on a
+ * route, and 410 elsewhere.
+ *
+ * On a resolver or a message handler, a failed interceptor is noticed only by its error. The call is recorded as a
+ * success if that interceptor turns its own error into a value, or a global one does that to the error of another
+ * global one. Convert errors in an exception filter instead. For the handlers of other libraries, such as
+ * `@RabbitSubscribe()`, decorate a service method that contains the transaction.
  *
  * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key
  *   that the client sends

@@ -42,6 +42,8 @@ interface RouteCall extends IdempotentCall {
 /**
  * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever
  * interceptors and filters make of this exception. Code that logs every exception should ignore it.
+ *
+ * So should an interceptor's `retry()`, which would delay the replay, and without a limit would never end.
  */
 export class IdempotentReplay extends HttpException {
   constructor(status: number) {

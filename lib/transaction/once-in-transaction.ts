@@ -37,7 +37,12 @@ const OPTION_NAMES: readonly string[] = [
 const MAX_SIZE = rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1));
 const DEFAULT_RETAIN_MS = 30 * 24 * 3_600_000;
 
-/** The options of `onceInTransaction()`. */
+/**
+ * The options of `onceInTransaction()`.
+ *
+ * `wait` is how long a call waits for another transaction with the same key. On SQLite, the connection's busy timeout
+ * applies instead. `commandTimeout` covers only taking the lock.
+ */
 export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
   /**
@@ -87,6 +92,8 @@ export type PlainData =
  * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated
  * call receives `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface
  * from a class, so the type includes `undefined` for both.
+ *
+ * For the `any` of a raw query, the compiler cannot warn you.
  */
 export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
   { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
@@ -107,6 +114,20 @@ const enclosingCalls = new AsyncContext<
  *
  * Call it before the transaction reads the data that the callback depends on. It covers only effects in the database: a
  * rollback cannot undo a charge made through another service.
+ *
+ * The calls in one transaction run one after the other, even in a `Promise.all()`. If one fails, those behind it fail
+ * with the same error. Except on SQLite, contention for the key fails only its own call, so you can catch that error
+ * and commit the others. A `LockContendedError` from a lock inside the callback needs a rollback, because the callback
+ * may have written. Acquire such locks before the first write.
+ *
+ * Each key holds a database lock until the transaction ends. On PostgreSQL, that is an advisory lock, or two if the key
+ * has an ID in upper case. The server has room for a few thousand, so commit many keys in batches, such as of 100. All
+ * schemas share these locks, so put the tenant into the key even if it has its own schema.
+ *
+ * On MySQL, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back; retry, as
+ * after any deadlock. To tell one transaction from the next, a call runs `SHOW SESSION STATUS`, and assigns the
+ * variable `@nestjs_distributed_lock_session`. A proxy such as ProxySQL or RDS Proxy then stops sharing that server
+ * connection, until it is closed or reset.
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
  * @param key identifies the call. A UUID or an ObjectId in it means the same in upper and in lower case

@@ -1,17 +1,17 @@
-// Runs the webhook examples of the idempotency guide and the README, with signed deliveries to two instances.
-import { afterAll, beforeAll, beforeEach, expect, it, jest } from '@jest/globals';
+// Runs the webhook examples of the idempotency guide and its reference, with signed deliveries to two instances.
+import { afterAll, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Body,
   Controller,
   Headers,
   Injectable,
-  Module,
   NotFoundException,
   Post,
   UseGuards,
   type INestApplication,
   type ModuleMetadata,
   type NestInterceptor,
+  type Type,
 } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Test } from '@nestjs/testing';
@@ -57,15 +57,27 @@ async function listen(metadata: ModuleMetadata, interceptors: NestInterceptor[])
   return app;
 }
 
-const guide = exampleWith('standardwebhooks');
+const guide = exampleWith('standardwebhooks', 'docs/guides/idempotency.md');
+const reference = exampleWith('webhook-id', 'docs/reference/idempotency.md');
 const config = { provide: ConfigService, useValue: new ConfigService({ WEBHOOK_SECRET: SECRET }) };
 
-/** Starts an instance of the guide's example. */
-async function start(...interceptors: NestInterceptor[]): Promise<INestApplication> {
-  const { WebhooksController } = await classesOf(guide);
-  const app = await listen({ controllers: [WebhooksController!], providers: [config] }, interceptors);
-  Object.assign(app.get(WebhooksController!), { markPaid });
+async function serve(controller: Type, interceptors: NestInterceptor[] = []): Promise<INestApplication> {
+  const app = await listen({ controllers: [controller], providers: [config] }, interceptors);
+  Object.assign(app.get(controller), { markPaid });
   return app;
+}
+
+/** Starts an instance of the guide's example, whose key is in the body. */
+async function startGuide(): Promise<INestApplication> {
+  const { PaymentController } = await classesOf(guide);
+  return serve(PaymentController!);
+}
+
+/** Starts an instance of the reference's example, whose key is in a header, with the guide's guard. */
+async function startReference(...interceptors: NestInterceptor[]): Promise<INestApplication> {
+  const { SignatureGuard } = await classesOf(guide);
+  const { WebhooksController } = await classesOf(reference, { Body, Controller, Post, UseGuards, SignatureGuard });
+  return serve(WebhooksController!, interceptors);
 }
 
 async function deliver(app: INestApplication, secret = SECRET, path = '/webhooks/payments'): Promise<number> {
@@ -80,37 +92,29 @@ async function deliver(app: INestApplication, secret = SECRET, path = '/webhooks
   return status;
 }
 
-it('a payment that arrives before its order is applied once when it is redelivered', async () => {
-  const [one, other] = [await start(), await start()];
-  markPaid.mockRejectedValueOnce(new NotFoundException());
-  expect(await deliver(one)).toBe(404);
-  expect(await Promise.all([one, other, one, other].map((app) => deliver(app)))).toEqual([201, 201, 201, 201]);
-  expect(markPaid.mock.calls).toEqual([['7'], ['7']]);
-});
+describe.each([
+  { name: 'the ID in the body', start: startGuide, path: '/payments' },
+  { name: 'the ID in a header', start: startReference, path: '/webhooks/payments' },
+])('with $name', ({ start, path }) => {
+  const send = (app: INestApplication, secret = SECRET) => deliver(app, secret, path);
 
-it('a forged request neither blocks the payment nor receives its response', async () => {
-  const app = await start();
-  const forged = randomBytes(24).toString('base64');
-  expect([await deliver(app, forged), await deliver(app), await deliver(app, forged)]).toEqual([401, 201, 401]);
-  expect(markPaid).toHaveBeenCalledTimes(1);
-});
+  it('a payment that arrives before its order is applied once when it is redelivered', async () => {
+    const [one, other] = [await start(), await start()];
+    markPaid.mockRejectedValueOnce(new NotFoundException());
+    expect(await send(one)).toBe(404);
+    expect(await Promise.all([one, other, one, other].map((app) => send(app)))).toEqual([201, 201, 201, 201]);
+    expect(markPaid.mock.calls).toEqual([['7'], ['7']]);
+  });
 
-it.each(['README.md', 'README-zh-CN.md'])(
-  "%s: with the guide's guard, a forged notice is not recorded",
-  async (page) => {
-    const example = exampleWith('onPaid', page);
-    const code = example.code.replace(/onPaid\(.*\{$/m, '$& await markPaid(event.id);');
-    const { SignatureGuard } = await classesOf(guide);
-    const given = { Body, Controller, Module, Post, UseGuards, SignatureGuard, markPaid };
-    const { PaymentController } = await classesOf({ ...example, code }, given);
-    const app = await listen({ controllers: [PaymentController!], providers: [config] }, []);
-
-    expect(await deliver(app, randomBytes(24).toString('base64'), '/payments')).toBe(401);
+  it('a forged request neither blocks the payment nor receives its response', async () => {
+    const app = await start();
+    const forged = randomBytes(24).toString('base64');
+    expect(await send(app, forged)).toBe(401);
     expect(markPaid).not.toHaveBeenCalled();
-    expect([await deliver(app, SECRET, '/payments'), await deliver(app, SECRET, '/payments')]).toEqual([201, 201]);
-    expect(markPaid.mock.calls).toEqual([[id]]);
-  },
-);
+    expect([await send(app), await send(app), await send(app, forged)]).toEqual([201, 201, 401]);
+    expect(markPaid.mock.calls).toEqual([['7']]);
+  });
+});
 
 it.each([
   ['completes does not run again', () => undefined, 410, 1],
@@ -118,7 +122,8 @@ it.each([
 ])('a method that outlasts a timeout and then %s', async (_, end, status, runs) => {
   const gate = new Gate();
   const timeout = from(gate.reached).pipe(mergeMap(() => throwError(() => new Error('timeout'))));
-  const [one, other] = [await start({ intercept: (_context, next) => race(next.handle(), timeout) }), await start()];
+  const one = await startReference({ intercept: (_context, next) => race(next.handle(), timeout) });
+  const other = await startReference();
   markPaid.mockImplementationOnce(() => gate.pass().then(end));
   expect(await deliver(one)).toBe(500);
   gate.open();

@@ -27,9 +27,9 @@ describe('an @Idempotent template that reads a header', () => {
     );
   });
 
-  it('is refused with an error that shows the webhook form of the guide', () => {
-    const guide = readFileSync('docs/guides/idempotency.md', 'utf8');
-    const [, fingerprint, storeIf] = /(fingerprint: .*?), \/\/.*\s+(storeIf: .* < 400)/.exec(guide)!;
+  it('is refused with an error that shows the webhook form of the reference', () => {
+    const reference = readFileSync('docs/reference/idempotency.md', 'utf8');
+    const [, fingerprint, storeIf] = /(fingerprint: .*?), \/\/.*\s+(storeIf: .* < 400)/.exec(reference)!;
     expect(define('pay:<ctx.headers.webhook-id>')).toThrow(
       `verify the signature in a guard, and use @Idempotent(header('webhook-id', { scope: 'global', required: true }), { ${fingerprint}, ${storeIf} })`,
     );
