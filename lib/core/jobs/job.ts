@@ -12,6 +12,13 @@ export interface JobOptions {
    * The job's key, which one of its decorators must set. If a class is provided several times, distinguish its
    * instances with a property, as in `'sync:<this.region>'`. An arrow function, which is called once, returns a key
    * whose text only looks like the placeholder of another tool.
+   *
+   * A property must have its final value after `onModuleInit()`. Ticks are claimed under the key as it is spelled, so
+   * every instance needs the same spelling, even of a UUID.
+   *
+   * Two jobs with `@OnOneInstance()` cannot share a key, so the start-up also fails if two classes inherit one. Jobs
+   * with `@WithoutOverlapping()` can, and then never run at the same time. A second application on the store needs
+   * other keys, or its own prefix or table.
    */
   readonly key?: string | (() => string);
   /** The name of the store, if the module has several. */
@@ -20,21 +27,39 @@ export interface JobOptions {
 
 /** Options for `@OnOneInstance()`. */
 export interface OnOneInstanceOptions extends JobOptions {
-  /** The maximum clock skew between instances at which a tick still starts only once. Default: `'1m'`. */
+  /**
+   * The maximum clock skew between instances at which a tick still starts only once. Default: `'1m'`.
+   *
+   * A claim stays in the store for `maxDelay + maxClockSkew`, so that the slowest instance finds it, and for an
+   * `@Interval()` one period longer. The module's `ttl` and `wait` do not affect it.
+   */
   readonly maxClockSkew?: Duration;
   /**
    * How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default:
    * `'1m'`.
+   *
+   * An instance that wakes up from a pause runs only the most recent tick. During an outage, the instances retry each
+   * tick for this long, and then log a `LockUnavailableError`. A frequent job can therefore start several ticks at
+   * once, in any order, of which `@WithoutOverlapping()` may skip some.
    */
   readonly maxDelay?: Duration;
   /**
    * How old a tick that no instance has run may be, and still run. Such ticks run one at a time, oldest first, as soon
    * as an instance is up. At least 1 s. Default: a missed tick does not run.
+   *
+   * Ticks count from when an instance first has the option, including those that pass while the job is stopped or
+   * `disabled`. To drop the ticks of such a pause, give the job a new key.
+   *
+   * A rolling deploy can add or remove this option and `retries`: no tick runs twice, and one that an old instance runs
+   * is not retried. The exception is a tick that 0.1.0 runs while no newer instance is up, as after a rollback, which
+   * is run again. To rule that out, upgrade first, and add `catchUp` in a later deploy.
    */
   readonly catchUp?: Duration;
   /**
    * How many more times a tick runs, on any instance, if it throws or its process dies. Work that the failed run has
    * done is then done again, so make it idempotent by `currentTick().scheduledAt`. Default: 0.
+   *
+   * A tick whose success has reached the store never runs again.
    */
   readonly retries?: number;
   /** The time between a failure and its retry. Default: `'10s'`. */
@@ -55,6 +80,14 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
    * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
    * current time. `catchUp` needs the `CronJob`. With `catchUp` or `retries`, that need not have fired yet: the call
    * then runs what earlier ticks have left.
+   *
+   * The tick is the latest scheduled time of the `CronJob`, so a loop over many keys must end before it fires again.
+   * `cron` blocks the event loop for some milliseconds whenever a `CronJob` fires, so let thousands of keys with one
+   * schedule share one job.
+   *
+   * A missed tick, and a retry that a shutdown has left, wait for the next call with that key. Make the same call once
+   * the application is ready too, as after `app.listen()`. The call does not wait for the start-up, because a hook may
+   * be awaiting it.
    */
   readonly tick: CronJobLike | Date;
   /**
@@ -165,7 +198,7 @@ function checkJobKey(value: unknown, name: string, callSite: string): string {
     callSite,
     `the key is "${key}", but a job's key can have only <this.…> placeholders. Call LockService.runJob() for all values at once instead, ` +
       'with the scheduled time as its tick, and with withoutOverlapping: true in place of @WithoutOverlapping(). ' +
-      `See ${section('Jobs named at run time', 'guides/jobs.md')}`,
+      `See ${section('Jobs named at run time', 'reference/jobs.md')}`,
   );
 }
 

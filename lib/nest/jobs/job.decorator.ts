@@ -25,6 +25,29 @@ import { takeScheduledRun } from './scheduler.js';
  * decorators does not matter. Without `catchUp`, `retries` or {@link WithoutOverlapping}, a run holds no lock and can
  * overlap another one.
  *
+ * `fireOnTick()` and a `CronJob` that you create count as other calls. The decorator still applies if a subclass
+ * overrides the method and schedules it. A shutdown does not wait for work that the method has not awaited. If the
+ * module has `enabled: false`, every instance runs the job, without catch-up or retries.
+ *
+ * Every instance needs the same schedule. `@Cron(new Date(Date.now() + 60_000))` gives each its own time, so all of
+ * them run it. To change a schedule at run time, call `setTime()` on the `CronJob` in every instance, and again after
+ * each start. A schedule without a name appears in `SchedulerRegistry` and `@nestjs/observe` as `Class.method (1)`.
+ *
+ * With `catchUp` or `retries`, which `@Timeout()` does not support, the job is durable. Each run holds the lock
+ * `<key>:durable-run`. A tick that fires meanwhile waits, with a warning, for up to `catchUp`, or without that option
+ * `maxDelay`. The progress stays in the store until a year after the next tick. If the store loses it, the job starts
+ * afresh within a minute, without the earlier ticks. If the store goes back to an older state, the running instances
+ * restore the progress. If they have restarted too, the ticks since that state run again.
+ *
+ * Each instance leaves a tick to those that are more likely to stay. One that listens for HTTP requests claims it at
+ * once. A worker or a script does so after 400 ms, or after 50 ms if it ran the previous tick, and an instance that has
+ * not finished its start-up after 800 ms. A script therefore gets a tick if no server is up, or if its clock is 400 ms
+ * ahead. Beside workers, it can get those of an `@Interval()`, and of a job that they have not run yet.
+ *
+ * If a server was there in the previous period of an `@Interval()`, the others wait for the period's end. A new process
+ * without HTTP leaves the missed ticks and retries of a durable job to the servers that had it, even while none is up.
+ * That lasts for `maxDelay`, or half of `catchUp` if that is less.
+ *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
  */
@@ -48,6 +71,9 @@ type RequiresPromise = <M extends (...args: never[]) => unknown>(
  * Allows one run of a job at a time, across all instances. A call during a run resolves to `undefined`, emits
  * `jobSkipped` and logs a warning. A run holds the lock of the job's key, which is `locks.current()` in the method.
  * It ends when the method's promise settles, so a method that returns none is a compile error.
+ *
+ * It also works without {@link OnOneInstance}, with or without a schedule. A short job can then run on several
+ * instances in one tick, one after the other. Alone, or in a direct call, it fails at once if the store is unavailable.
  *
  * @param options the options, or only the key. Beside {@link OnOneInstance}, one of the two has the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts

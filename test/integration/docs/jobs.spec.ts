@@ -20,7 +20,7 @@ import { Gauge } from '../../support/nest/application.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
 const NEST = { Cron, Injectable, Logger, Module, ScheduleModule, SchedulerRegistry };
-const LOCKS = { DistributedLock, lockKey, LockModule, LockService, OnOneInstance };
+const LOCKS = { lockKey, LockModule, LockService, OnOneInstance };
 const SCRIPT = { RUN_JOBS: 'false' };
 
 const cleanUps = useCleanUps();
@@ -37,9 +37,9 @@ beforeEach(() => {
 const passTick = () => jest.advanceTimersByTimeAsync(15_000);
 
 /** Returns the classes of the example that contains `text`. Its store is in memory, so that time can be virtual. */
-function load(text: string, env = {}): Promise<Record<string, Type>> {
-  const example = exampleWith(text, 'docs/guides/jobs.md');
-  const scope = { ...NEST, ...LOCKS, CronJob, redisStore: () => store, process: { env } };
+function load(text: string, env = {}, page = 'docs/guides/jobs.md'): Promise<Record<string, Type>> {
+  const example = exampleWith(text, page);
+  const scope = { ...NEST, ...LOCKS, redisStore: () => store, process: { env } };
   return (runnable(example, scope) as () => Promise<Record<string, Type>>)();
 }
 
@@ -99,7 +99,7 @@ it('jobs.md: a script without a scheduler can still be elected', async () => {
 });
 
 it('jobs.md: the report of each tenant starts once, and each failure is logged', async () => {
-  const { TenantReports } = await load('runJob');
+  const { TenantReports } = await load('runJob', {}, 'docs/reference/jobs.md');
   const send = jest.fn((_tenant: string) => Promise.reject(new Error('no mail server')));
   for (let count = 0; count < 2; count += 1) {
     const app = await boot({}, { providers: [TenantReports!] });
@@ -127,13 +127,25 @@ it('jobs.md: the settlement catches up on a night, and repeats a failed one with
 });
 
 it('jobs.md: two jobs with a common lock each run once, one after the other', async () => {
-  const { LedgerJobs } = await load('LedgerJobs');
   const gauge = new Gauge();
   const update = jest.fn((_step: string) => gauge.run(60_000));
-  for (let count = 0; count < 2; count += 1) {
-    const app = await boot({}, { providers: [LedgerJobs!] });
-    Object.assign(app.get(LedgerJobs!), { update });
+  @Injectable()
+  class LedgerJobs {
+    @Cron('0 * * * *', { timeZone: 'UTC' })
+    @OnOneInstance('import')
+    @DistributedLock('ledger', { wait: '30m' })
+    async importOrders() {
+      await update('import');
+    }
+
+    @Cron('0 3 * * *', { timeZone: 'UTC' })
+    @OnOneInstance('settle')
+    @DistributedLock('ledger', { wait: '30m' })
+    async settle() {
+      await update('settle');
+    }
   }
+  for (let count = 0; count < 2; count += 1) await boot({}, { providers: [LedgerJobs] });
   await jest.advanceTimersByTimeAsync(300_000);
   expect(update.mock.calls.sort()).toEqual([['import'], ['settle']]);
   expect(gauge.most).toBe(1);
@@ -141,14 +153,25 @@ it('jobs.md: two jobs with a common lock each run once, one after the other', as
 });
 
 it('jobs.md: your own CronJob runs each tick once, and logs an outage', async () => {
-  const { TenantSchedules } = await load('TenantSchedules');
-  const send = jest.fn();
+  const send = jest.fn<(tenant: string) => void>();
   const locks = testLocks();
   store = locks.options.store;
   for (let count = 0; count < 2; count += 1) {
-    const app = await boot({}, { providers: [TenantSchedules!] });
-    const schedules = app.get<{ schedule(tenant: string, cronTime: string): void }>(TenantSchedules!);
-    Object.assign(schedules, { send }).schedule('north', '0 * * * *');
+    const app = await boot({}, {});
+    const service = app.get(LockService);
+    const job: CronJob = CronJob.from({
+      cronTime: '0 * * * *',
+      timeZone: 'UTC',
+      onTick: async () => {
+        try {
+          await service.runJob('report:north', { tick: job, template: 'report:<tenant>' }, () => send('north'));
+        } catch (error) {
+          errors.push(`The report for north failed: ${String(error)}`);
+        }
+      },
+    });
+    app.get(SchedulerRegistry).addCronJob('report:north', job);
+    job.start();
   }
   await passTick();
   expect(errors).toEqual([]);
