@@ -13,14 +13,11 @@ const PRELUDE = 'test/support/example-prelude.ts';
 
 const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplication;";
 const GIVEN_IN_JOBS = 'declare class Bank { settle(order: { until: Date; idempotencyKey: string }): Promise<void> }';
-const GIVEN_IN_CHECKLIST = 'declare const url: string; declare const connection: string;';
 
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
 const GIVEN: Readonly<Record<string, string>> = {
   'README.md': GIVEN_IN_README,
   'README-zh-CN.md': GIVEN_IN_README,
-  'docs/guides/production.md': GIVEN_IN_CHECKLIST,
-  'docs/zh/production.md': GIVEN_IN_CHECKLIST,
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
   'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }
     declare class InvoiceService { issue(payment: Payment): Promise<void> }`,

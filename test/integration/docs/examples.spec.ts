@@ -47,6 +47,7 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   'docs/zh/mysql.md': 'the same',
   'docs/guides/production.md': 'it listens on a fixed port; postgres.redis.running-system.spec.ts runs its procedures',
   'docs/zh/production.md': 'the same',
+  'docs/guides/changing-a-running-system.md': 'test/integration/docs/postgres.redis.running-system.spec.ts',
   'sslmode=verify-full': 'test/integration/stores/postgres/postgres.tables.spec.ts',
   '@grpc/grpc-js': 'test/integration/docs/grpc.spec.ts',
   '// src/': 'test/package/docs/scaffold.redis.spec.ts',

@@ -101,7 +101,7 @@ it('idempotency.md: no other spelling of an ID gets a second refund', async () =
 
 it("idempotency.md: a client's key is replayed for its own user and body only", async () => {
   const { AppModule } = await load('idempotency');
-  const { OrdersController } = await load('idempotency', 'Idempotency-Key');
+  const { OrdersController } = await classesOf(exampleWith('Idempotency-Key', 'docs/reference/idempotency.md'));
   const authentication = {
     canActivate(context: ExecutionContext) {
       const incoming = context.switchToHttp().getRequest();

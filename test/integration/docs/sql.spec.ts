@@ -3,13 +3,22 @@ import * as common from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import mysql from 'mysql2/promise';
+import { readFileSync } from 'node:fs';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
 import { LockErrorCode, lockKey, LockService } from '../../../lib/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
-import { examples, exampleWith, pages, runnable, statements, type Example } from '../../support/documentation.js';
+import {
+  blocksOf,
+  examples,
+  exampleWith,
+  pages,
+  runnable,
+  statements,
+  type Example,
+} from '../../support/documentation.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
@@ -202,12 +211,15 @@ if (hasServer('postgres')) {
       });
     }
 
-    it.each(http1Platforms)('docs/safety.md: a service on %s refuses a stale caller', async (_, platform) => {
+    it.each(http1Platforms)('fencingFrom(): a service on %s refuses a stale caller', async (_, platform) => {
+      const file = 'lib/fencing/http-fence.ts';
+      const text = readFileSync(file, 'utf8').replaceAll(/^ \* ?/gm, '');
+      const [caller, service] = blocksOf({ file, text }) as [Example, Example];
       let isInternal = true;
       class InternalServiceGuard {
         canActivate = () => isInternal;
       }
-      const classes = await run(exampleWith('@Controller', 'docs/safety.md'), { DataSource, InternalServiceGuard });
+      const classes = await run(service, { DataSource, InternalServiceGuard });
       const module = await Test.createTestingModule({
         controllers: Object.values(classes as Record<string, common.Type>),
         providers: [{ provide: DataSource, useValue: dataSource }],
@@ -216,7 +228,6 @@ if (hasServer('postgres')) {
       cleanUps.push(() => app.close());
       await app.listen(0, '127.0.0.1');
       const url = `${await app.getUrl()}/accounts/1`;
-      const caller = exampleWith('fencingHeaders', 'docs/safety.md');
       await run(caller, { url });
       await expect(run(caller, { url, lock: { ...lock, fencingToken: 4n } })).rejects.toThrow('status 409');
       isInternal = false;
