@@ -161,8 +161,7 @@ export default {
       severity: 'error',
       // These imports resolve elsewhere: in the temporary projects of the package tests, and on the demo's web server.
       from: { pathNot: folders('test/package/consumers', 'tools/demo/public') },
-      // @nestjs/locks is not installed. The tests only declare its types, to compile the examples in the documentation.
-      to: { couldNotResolve: true, pathNot: '^@nestjs/locks$' },
+      to: { couldNotResolve: true },
     },
     {
       name: 'only-declared-packages',

@@ -4,7 +4,6 @@ import type { EntityManager } from '@mikro-orm/postgresql';
 import type { TransactionHost } from '@nestjs-cls/transactional';
 import type { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm';
 import type { MessageEvent } from '@nestjs/common';
-import type { Locks } from '@nestjs/locks';
 import type { LockService } from 'nestjs-distributed-lock';
 import type { Observable } from 'rxjs';
 import type { DataSource } from 'typeorm';
@@ -24,18 +23,14 @@ export {
   Post,
   Res,
   UseGuards,
-  UseInterceptors,
   type ArgumentsHost,
   type ExceptionFilter,
   type MessageEvent,
 } from '@nestjs/common';
 export { expect } from '@jest/globals';
-export { APP_INTERCEPTOR } from '@nestjs/core';
 export { BullModule, Processor, WorkerHost } from '@nestjs/bullmq';
-export { CommandHandler, type ICommandHandler } from '@nestjs/cqrs';
-export { OnEvent } from '@nestjs/event-emitter';
 export { Args, Int, Mutation } from '@nestjs/graphql';
-export { EventPattern, MessagePattern, Payload, RpcException } from '@nestjs/microservices';
+export { EventPattern, Payload, RpcException } from '@nestjs/microservices';
 export { Cron } from '@nestjs/schedule';
 export { MessageBody, SubscribeMessage } from '@nestjs/websockets';
 export { Redis } from 'ioredis';
@@ -78,13 +73,10 @@ export declare class Surroundings {
   readonly em: EntityManager;
   readonly txHost: TransactionHost<TransactionalAdapterTypeOrm>;
   readonly feed: Observable<MessageEvent>;
-  readonly warehouseApi: { count(sku: string): Promise<number>; take(sku: string): Promise<void> };
   readonly shop: Shop;
   readonly payments: { send(pattern: string, data: object): Observable<unknown> };
   readonly queue: { add(name: string, data: object): Promise<unknown> };
-  readonly nestLocks: Locks;
   importFiles(signal: AbortSignal): Promise<void>;
-  checkAndDebit(id: number, amount: number): Promise<void>;
   book(): Promise<void>;
   transfer(...accounts: unknown[]): Promise<void>;
   report(...about: unknown[]): Promise<unknown>;
@@ -112,12 +104,6 @@ export interface OrderDto {
   readonly sku: string;
 }
 export declare class Order {}
-export interface OrderPaid {
-  readonly orderId: string;
-}
-export declare class PayOrder {
-  readonly orderId: string;
-}
 export declare class Account {
   readonly id: number;
   balance: number;

@@ -1,28 +1,5 @@
 // What the documentation's examples use of packages that the tests do not have, or that have no types.
 // test/support/workers/migrating.process.ts runs them against the real ones.
-declare module '@nestjs/locks' {
-  import type { DynamicModule } from '@nestjs/common';
-
-  export class LocksModule {
-    static forRoot(): DynamicModule;
-  }
-  export interface LockStore {
-    acquire(key: string, owner: string, ttl: number): Promise<{ acquired: boolean; fencingToken?: number }>;
-    renew(key: string, owner: string, ttl: number): Promise<boolean>;
-    release(key: string, owner: string): Promise<boolean>;
-  }
-  export class LocksStorage {
-    registerSource(source: LockStore): void;
-  }
-  export class Locks {
-    acquire(
-      key: string,
-      options?: { readonly ttl?: string; readonly wait?: string },
-    ): Promise<{ release(): Promise<unknown> } | null>;
-    withLock<T>(key: string, body: () => Promise<T>, options?: { readonly wait?: string }): Promise<T>;
-  }
-}
-
 declare module '@nestjs/idempotency' {
   type StoredPayload = { status: number; body: unknown } | { sealed: string };
   type AcquireResult =
@@ -58,14 +35,6 @@ declare module '@anchan828/nest-redlock' {
 
 declare module 'murlock' {
   export function MurLock(releaseTime: number, ...keyParams: string[]): MethodDecorator;
-}
-
-declare module 'nestjs-simple-redis-lock' {
-  export class RedisLockService {
-    lock(name: string): Promise<void>;
-    unlock(name: string): Promise<void>;
-  }
-  export function RedisLock(name: (self: unknown, ...args: never[]) => string): MethodDecorator;
 }
 
 declare module 'ioredis-mock' {

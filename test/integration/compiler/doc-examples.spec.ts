@@ -11,13 +11,10 @@ const DECLARATIONS = [
 ];
 const PRELUDE = 'test/support/example-prelude.ts';
 
-const GIVEN_IN_README = "declare const app: import('@nestjs/common').INestApplication;";
 const GIVEN_IN_JOBS = 'declare class Bank { settle(order: { until: Date; idempotencyKey: string }): Promise<void> }';
 
 /** What else a page's examples take for granted, by names that may mean something else on another page. */
 const GIVEN: Readonly<Record<string, string>> = {
-  'README.md': GIVEN_IN_README,
-  'README-zh-CN.md': GIVEN_IN_README,
   'docs/reference/lock-service.md': 'declare const dataSource: DataSource;',
   'docs/guides/consumers.md': `declare class AppModule {} declare class Billing {} interface Payment { id: string }
     declare class InvoiceService { issue(payment: Payment): Promise<void> }`,
@@ -30,21 +27,14 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/zh/jobs.md': GIVEN_IN_JOBS,
   'docs/guides/migrating.md': `declare const redis: Redis; declare const redlock: import('redlock').default;`,
   'docs/guides/recipes.md': `declare class Catalog { load(sku: string): Promise<string> }
-    declare class Carts { belongsTo(cartId: number, userId: number): Promise<boolean>; charge(cartId: number): Promise<void> }
     declare class Mailer { sendCode(userId: number): Promise<void> }
     declare class SmsGateway { send(text: string): Promise<void> }`,
-  'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };
-    declare const contract: { createOrder: { method: 'POST'; path: '/orders'; body: ContractPlainType<{ sku: string }>;
-    responses: { 201: ContractPlainType<{ id: string }> } } }; import type { ContractPlainType } from '@ts-rest/core';`,
+  'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
-    declare const id: number; declare const url: string; declare class InternalServiceGuard {}`,
-  'docs/guides/testing.md': `import type { LockStore } from 'nestjs-distributed-lock';
-    declare const myStore: (options: { url: string; commandTimeout?: number }) => LockStore; declare const url: string;
-    declare const server: { stop(): void; continue(): void };`,
+    declare const id: number;`,
   'docs/stores/etcd.md': `import { Etcd3 } from 'etcd3'; declare const hosts: string[]; declare const client: Etcd3;
     declare const locks: LockService;`,
-  'docs/stores/redis.md': 'declare const sentinels: { host: string; port: number }[];',
   'docs/stores/redlock.md': `declare const redlock: import('redlock').default;`,
   'docs/stores/zookeeper.md': `import { createClient } from 'node-zookeeper-client'; const client = createClient('');
     declare const locks: LockService; declare const done: (error: unknown) => void;`,

@@ -54,13 +54,11 @@ const NOT_HERE: Readonly<Record<string, string>> = {
   pLimit: 'test/integration/docs/shared-queues.spec.ts',
   'inspector.controllers': 'test/integration/docs/inspector.spec.ts',
   Sampler: 'test/integration/docs/tracing.spec.ts',
-  tsRestHandler: 'test/e2e/decorators/contracts.spec.ts',
   fetchToken: 'test/integration/docs/redis.credentials.spec.ts',
   runJob: 'test/integration/docs/jobs.spec.ts',
   standardwebhooks: 'test/integration/docs/redis.webhooks.spec.ts',
   fencedRow: 'test/integration/docs/sql.spec.ts',
-  '@nestjs/locks': 'test/integration/nestjs-locks: the package cannot be installed',
-  '@nestjs/idempotency': 'the same',
+  '@nestjs/idempotency': 'test/integration/nestjs-idempotency: the package cannot be installed',
 };
 const here = examples('ts').filter(
   ({ file, code }) =>
@@ -136,7 +134,7 @@ function declared(locks: LockService): Record<string, unknown> {
   }
   const self = {
     ...{ locks, dataSource, db: { query }, database: { query }, feed: of({ data: 1 }) },
-    ...{ warehouseApi: { count: async () => 1, take: done }, shop: { charge: done }, importFiles: done, report: done },
+    ...{ shop: { charge: done }, importFiles: done, report: done },
     ...{ computeTotal: done, transfer: done, book: done, payments: { send: () => of('paid') } },
   };
   return {
@@ -151,7 +149,7 @@ function declared(locks: LockService): Record<string, unknown> {
       from: 1,
       to: 2,
     },
-    ...{ OrderService, OrderDto: Declared, Order: Declared, OrderPaid: Declared, PayOrder: Declared, Shop: Declared },
+    ...{ OrderService, OrderDto: Declared, Order: Declared, Shop: Declared },
   };
 }
 
