@@ -210,8 +210,13 @@ export class LockService {
    * Releases a key regardless of who holds it. This is for an operator who knows that the holder is gone. A holder that
    * is still running learns of the loss by its next renewal.
    *
-   * Until then, that holder can still pass the lock to callers in its process. Their fencing tokens are smaller than
-   * the new holder's, unless they lock further keys. A `minHold` does not end on the instance that began it.
+   * Until then, that holder can still pass the lock to callers in its process, with fencing tokens that are smaller
+   * than the new holder's. A call that locks further keys can receive a larger one, so compute a write from a fenced
+   * read.
+   *
+   * The holder's process also keeps refusing calls with `wait: 0`, even if only a `minHold` is left. It learns of the
+   * release about a second after one of its calls has asked for the key. That takes longer if more than 50 of its keys
+   * are contended.
    *
    * @returns whether the key was held
    * @throws LockUnavailableError if the store fails or does not reply

@@ -67,8 +67,7 @@ const ConfigurableModule: Type<object> & {
  * A refresh lists the store once, which on Redis is one `SCAN` of the database, and reads the progress and the backlog
  * of each durable job. Each instance caches the results for at least a second, so more viewers add little load.
  *
- * After a forced release, the holder's process can refuse calls with `wait: 0` until it learns of the release. If a
- * call there wants the key, that takes about a second on any store, or longer if more than 50 keys are contended.
+ * A release has the effects of `LockService.forceRelease()`, but evicts only the holders that its row showed.
  *
  * @experimental It can change in any release.
  */

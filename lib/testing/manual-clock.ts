@@ -20,8 +20,8 @@ interface Alarm {
 /**
  * Creates a clock for unit tests, so that the test decides when leases expire, waits time out and renewals run.
  *
- * Pass it to `testLocks()` or `fakeLockService()`. Jobs and leader elections then use it too, but the scheduled time of
- * a job follows `Date`, and `shutdownTimeout` does not follow it either. For idempotency, use the options
+ * Pass it to `testLocks()` or `fakeLockService()`. Jobs and leader elections then use it too. It affects neither
+ * `shutdownTimeout` nor the scheduled time of a job, which follows `Date`. For idempotency, use the options
  * `{ ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
  *
  * A test runner's fake timers can be on at the same time, and `app.close()` returns without advancing them once the

@@ -77,8 +77,9 @@ export interface OutageOptions {
  * Closing one of those modules does not affect the others. To name one, use
  * `{ ...locks.options, instance: 'other:1' }`.
  *
- * The options have a single store. For locks that name another, call `testLocks()` again, with the same `clock` if
- * there is one, and replace `store` with `stores: { default: store, archive: archive.options.store }`.
+ * The options have a single store. For locks with `store: 'archive'`, create `archive` with a second `testLocks()`, and
+ * give it the same `clock` if there is one. Then remove `store` from the options, and add
+ * `stores: { default: locks.options.store, archive: archive.options.store }`. Each has its own `reset()`.
  *
  * @example
  * ```ts

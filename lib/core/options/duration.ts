@@ -7,16 +7,18 @@ import { fallsBackToDefault, warnOfUnit } from './units.js';
  * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
  * milliseconds. On a module, a store or a decorator, a number that may be meant as seconds, such as 30, is refused.
  *
- * These numbers may be meant as seconds, also as strings from an environment variable:
+ * These numbers are refused there, also as strings from an environment variable:
  *
  * - those from 1 to 999, or from 1 to 99 for `wait`, `commandTimeout` and `connectTimeout`
- * - those that are round only as seconds, such as 1800, 3600 and 86400
- * - any `retain` on a module, a store or a decorator
+ * - those that are round as seconds but not as milliseconds, such as 1800, 3600 and 86400
+ * - every number for `retain`
  *
- * The interval at which a store polls is exempt. So is a single call, which may compute its durations, as in
- * `deadline - Date.now()`. There, such a number counts as milliseconds, and the process warns once if it can end a lock
- * or a record early. A longer default replaces it for `lockTtl`, for the `ttl` of a renewed lock, and for a `retain`
- * that is a multiple of 60.
+ * Intervals that are usually short, such as `pollInterval` and `handOff.time`, accept any number.
+ *
+ * A single call is not refused, because it may compute its durations, as in `deadline - Date.now()`. A number of the
+ * first two kinds counts as milliseconds there, and the process warns once if it can end a lock or a record early. For
+ * `lockTtl`, the `ttl` of a renewed lock, and a `retain` that is a multiple of 60, the default applies instead if it is
+ * longer.
  */
 export type Duration = number | (string & {}) | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 

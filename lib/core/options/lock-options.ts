@@ -17,8 +17,9 @@ export interface AcquireOptions {
    * exclusive one, as in a read-write lock. Waiters are served in arrival order. Cannot be combined with `permits`.
    * Default `exclusive`.
    *
-   * Readers in one process with the same `ttl` and `renew` share one lease if they wait together, or arrive within
-   * `handOff.time` of its grant. That lease counts as one holder, also in `inspect()`.
+   * Readers in one process with the same `ttl` and `renew`, and without `minHold`, share one lease if they wait
+   * together, or arrive within `handOff.time` of its grant. That lease serves up to `handOff.max` further readers, and
+   * counts as one holder, also in `inspect()`.
    */
   readonly mode?: 'exclusive' | 'shared';
   /**
@@ -26,6 +27,9 @@ export interface AcquireOptions {
    * number. Default 1.
    *
    * If callers set different numbers, the smaller one applies while any of its holders has the key.
+   *
+   * A permit passes to another process in about two round trips on Redis and PostgreSQL. On MySQL it takes longer,
+   * because the waiters poll.
    *
    * Each change to a semaphore or a shared lock reads all holders of the key, so a few hundred holders are practical,
    * but thousands are not. On PostgreSQL and MySQL, even a wait that times out costs several statements. If such waits
@@ -38,14 +42,15 @@ export interface AcquireOptions {
    * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
    *
    * It does not limit the duration of the work. On ZooKeeper, the store's `sessionTimeout` applies after a crash. On
-   * etcd, use one `ttl` for a key.
+   * etcd, give all calls for a key the same `ttl`: a caller that takes the place of one that has timed out inherits its
+   * `ttl`, which may be shorter.
    */
   readonly ttl?: Duration;
   /**
    * Whether the lease is renewed automatically while the lock is held. If `false`, the lock expires after `ttl`, on
    * every store. Default `true`.
    *
-   * A shutdown ends such a lock sooner. To outlast one, use `minHold` or `lock.detach()`.
+   * A shutdown releases the lock even if `ttl` has not passed. To outlast one, use `minHold` or `lock.detach()`.
    */
   readonly renew?: boolean;
   /**
@@ -56,8 +61,15 @@ export interface AcquireOptions {
    *
    * A caller that times out leaves its place in the store's queue to the next caller of the same mode in its process. A
    * place that nobody needs any more is removed in the background. For those few round trips, it can make a call with
-   * `wait: 0` fail. So can a call with several keys, which briefly holds the later ones before it learns that an
-   * earlier one is taken.
+   * `wait: 0` fail.
+   *
+   * A call with several keys first requests all of them at once, and gives back those that come after a taken one. That
+   * brief hold emits events, and can also make a call with `wait: 0` fail.
+   *
+   * The calls of a process queue in the order in which they began. An overloaded key is then granted just before the
+   * timeout, which leaves no time for a further key. So while the oldest waiter has waited for three quarters of
+   * `wait`, a new call with several keys now and then goes to the front. Such calls get at most a third of the key's
+   * time.
    */
   readonly wait?: Duration;
   /**
@@ -96,7 +108,8 @@ export interface AcquireOptions {
    * - `correctness`: holders must never overlap. A store that can lose a lock in a failover is refused.
    *
    * `correctness` also refuses a store that has no fencing tokens, or does not reach other hosts, which leaves etcd and
-   * ZooKeeper. The start-up fails if that is the default store or that of a decorated method. Otherwise the call does.
+   * ZooKeeper. On the module or a decorator, a refused store fails the start-up. Otherwise it fails the call that
+   * selects it.
    */
   readonly guarantee?: 'efficiency' | 'correctness';
   /**
@@ -174,8 +187,7 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
   /**
    * Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`.
    *
-   * Without a lock, no store is needed, and `lock.fencingToken` throws. If the module has `false`, the start-up logs a
-   * warning.
+   * Without a lock, `lock.fencingToken` throws. A module with `false` needs no store, and logs a warning at start-up.
    */
   readonly enabled?: boolean;
 }

@@ -8,8 +8,9 @@ export interface KeepLocksOptions {
    * see the level, as on a driver's connection after `SET TRANSACTION`. Default: the level that the ORM has set, or
    * else the one that the server reports.
    *
-   * The module also sees a default level in the options of Sequelize, Prisma or TypeORM 1. It does not check a
-   * transaction that it has neither found nor been passed.
+   * The module also sees a default level in the options of Sequelize, Prisma or TypeORM 1. It can ask the server only
+   * if it has seen the transaction begin, or if the transaction is an argument of the locked method. Otherwise the
+   * level is not checked.
    */
   readonly isolationLevel?: 'READ UNCOMMITTED' | 'READ COMMITTED' | 'REPEATABLE READ' | 'SERIALIZABLE';
 }
@@ -29,7 +30,8 @@ const RULES = {
  * `session` or `client`. Nothing detects a transaction that reaches the method in another way, one around `withLock()`,
  * or a client of pg that lacks `getTransactionStatus()`.
  *
- * The module keeps locks by itself for these transactions, by wrapping the methods on your instance of the library:
+ * The module keeps locks by itself for these transactions. It wraps the methods on your instance of the library, which
+ * must be a provider or a field of one:
  *
  * - `@Transactional()` of nestjs-cls, typeorm-transactional or MikroORM, on a caller or on the locked method
  * - `transaction(callback)` of TypeORM, Sequelize, Knex, Drizzle, Prisma 8 and Mongoose

@@ -13,11 +13,12 @@ export interface OpenTelemetryOptions {
    * Whether to create spans for waits and holds, such as `lock.wait order:<orderId>`. Default `true`.
    *
    * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or `refused` for any other end, such as a
-   * cancellation or a shutdown. An outage sets `error.type`, and records the code of its cause, such as `ECONNREFUSED`.
+   * cancellation or a shutdown. An outage sets `error.type` to `LOCK_UNAVAILABLE`, and puts the code of its cause, such
+   * as `ECONNREFUSED`, into the message of the status.
    *
-   * `lock.hold` lasts until the store confirms the release or the lock is lost. Its outcome is `released` or `lost`,
-   * and a loss adds the event `lock.lost`. It is the parent of the spans that the locked code creates, except under a
-   * lock from `acquire()`.
+   * `lock.hold` lasts until the store confirms the release or the lock is lost. Its outcome is `released` or `lost`. A
+   * loss sets `error.type` to `LOCK_LOST`, and adds the event `lock.lost` with the reason. The span is the parent of
+   * those that the locked code creates, except under a lock from `acquire()`.
    *
    * The requests of a waiting call belong to the caller's trace, so call `campaign()` outside any span.
    */

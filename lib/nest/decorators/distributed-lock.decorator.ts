@@ -67,8 +67,12 @@ export interface DistributedLockOptions<
    * cancels the wait or releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is
    * held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
    *
-   * A route that writes an endless Observable to `@Res()` needs it too. With async generators, lock the outermost one.
-   * If an unlocked generator wraps it, as the `filter` of Mercurius does, the lock is released only at the next value.
+   * Without it, the interceptors of a route or a resolver also continue after the client has left, so a transaction
+   * still commits.
+   *
+   * A route that writes an endless Observable to `@Res()` needs this option too. With async generators, lock the
+   * outermost one. If an unlocked generator wraps it, as the `filter` of Mercurius does, the lock is released only at
+   * the next value.
    */
   readonly endless?: boolean;
 }
@@ -147,10 +151,12 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * to 5 min. It stays 5 s if the handler skips, or has its own `onContended` function. A `wait` on the decorator or the
  * module always applies.
  *
- * The caller receives the result only after the release. An `EventEmitter` in the result, up to three levels deep and
- * among its first 1,000 properties, emits an `'error'` of that time again, or else causes a process warning. A promise
- * in the result is marked as handled, so its error reaches only code that awaits it. `withLock()`, the job decorators,
- * `@Idempotent()` and `onceInTransaction()` do the same, but a lock from `acquire()` cannot.
+ * The caller receives the result only after the release. If a stream or another `EventEmitter` in the result emits
+ * `'error'` in the meantime, the event is emitted again for the caller's listener. Without a listener, it becomes a
+ * process warning. A promise in the result is marked as handled, so its error reaches only code that awaits it. The
+ * search for both covers three levels and 1,000 properties, but not the inside of an emitter, a `Map` or a `Set`.
+ * `withLock()`, the job decorators, `@Idempotent()` and `onceInTransaction()` do the same. A lock from `acquire()`
+ * cannot, because it never sees the result.
  *
  * Do not call the decorated handler of a gateway or a microservice from other code, which could receive the
  * transport's exception instead of the lock error. Put shared logic and its lock into a service.
@@ -159,6 +165,8 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  *   that returns the key or keys for the method's arguments, with the instance as `this`
  * @param options overrides for the module's defaults
  * @throws LockKeyError, LockOptionsError when the class is defined, if the key or the options are invalid
+ * @throws LockOptionsError on a static method, a property, an accessor or a synchronous generator, and above
+ *   `@autobind`
  * @experimental On a method that returns an async iterable, such as an async generator, its behaviour can change in any
  *   release. It is stable on other methods.
  * @example

@@ -39,14 +39,19 @@ import { sendsEveryValue } from './transports.js';
  * On a custom transport that does not subscribe, return a promise, and take the key from a `@Payload()` or `@Ctx()`
  * parameter.
  *
- * Without the interceptor, a `<ctx.…>` key fails with `LockKeyError`, `abortOnDisconnect` has no effect, and a method
- * that hangs logs no warning. Guards and middleware run before it, so the same applies to the services that they call.
- * A GraphQL field resolver has it only with `fieldResolverEnhancers: ['interceptors']`.
+ * If the handler that calls a locked service lacks the interceptor, a `<ctx.…>` key fails with `LockKeyError`,
+ * `abortOnDisconnect` has no effect, and a method that hangs logs no warning. The start-up warns of the first two if
+ * the application binds it nowhere. Guards and middleware run before it, so the services that they call always have
+ * these limits. A GraphQL field resolver has it only with `fieldResolverEnhancers: ['interceptors']`.
  *
- * The errors that it converts for a gateway or a microservice are logged: each one for an event, and otherwise at most
- * one every ten seconds. Without the interceptor, Nest 11 and 12 do not log an event's error from a locked service. A
- * bundle must include `@nestjs/websockets` or `@nestjs/microservices` for the conversion. With `@nestjs/platform-ws`,
- * Nest 10 and 11 send the client no `WsException`, so send it from a filter, with `client.send()`.
+ * If the client has left, or an outer interceptor has timed out, an interceptor's `retry()` of a locked handler is
+ * refused. That is logged, as is any other error that no client receives. Such warnings appear at most every ten
+ * seconds for each handler and class of error.
+ *
+ * The lock errors of a gateway or a microservice are logged in the same way, and those of an `@EventPattern()` every
+ * time. Without the interceptor, Nest 11 and 12 do not log an event's error from a locked service. To convert an error,
+ * a bundle must include `@nestjs/websockets` or `@nestjs/microservices`. With `@nestjs/platform-ws`, Nest 10 and 11
+ * send the client no `WsException`, so send it from a filter, with `client.send()`.
  */
 @Injectable()
 export class LockInterceptor implements NestInterceptor {

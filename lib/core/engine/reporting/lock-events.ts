@@ -21,6 +21,15 @@ export interface LockEventSubject {
  *
  * Each event is also published on a channel of `node:diagnostics_channel`, whose name is in kebab case, such as
  * `nestjs-distributed-lock:leadership-acquired`.
+ *
+ * The module logs these events itself:
+ *
+ * - `error`: `lost`, `leaked`, and `jobFailed` of a durable job that has no retry left
+ * - `warn`: `unavailable`, `renewalFailed`, `releaseFailed`, `nestedWait`, `storeWarning`, `jobDelayed`, `jobFailed`
+ *   before a retry, most `jobSkipped`, and `contended` if a transaction is involved
+ * - `log`: `storeOpened`, and the first success after an outage
+ * - `debug`: any other `contended`, and `jobSkipped` if the tick was claimed or the job has already been skipped in
+ *   this shutdown
  */
 export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
@@ -30,8 +39,8 @@ export interface LockEvents {
     readonly waited: number;
     readonly holder: string | undefined;
     /**
-     * `holder`: a transaction of this process keeps the key until it ends. `caller`: the call has timed out in a
-     * transaction, behind a holder of which that is unknown.
+     * `holder`: a transaction of this process keeps the key until it ends. `caller`: this call has timed out in a
+     * transaction, and the holder may be in one too.
      */
     readonly transaction?: 'holder' | 'caller' | undefined;
   };
