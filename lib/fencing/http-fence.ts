@@ -49,10 +49,10 @@ export function fencingHeaders(lock: RemoteFence): { readonly [TOKEN]: string; r
 /**
  * Parses the headers of {@link fencingHeaders}. Pass the result to `fencedRow()` or `fencedKey()` in place of a lock.
  * Call `read()` in the handler that reads. A handler that stores a value computed by the caller must not call it: that
- * would accept a value from an unprotected read. Use it for trusted callers only, since a request can carry any token.
+ * would accept a value from an unprotected read. The service keeps no state between the two requests, so they may reach
+ * different instances.
  *
- * A large forged token would lock out every legitimate holder. The service keeps no state between the two requests, so
- * they may reach different instances.
+ * Admit only trusted callers, because a large forged token would lock out every legitimate holder.
  *
  * @throws FencingHeaderError (HTTP 400) when a header is missing, repeated, or is malformed
  * @example

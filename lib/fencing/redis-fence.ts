@@ -18,7 +18,8 @@ export interface FencedKeyOptions {
 /**
  * A Redis key as one holder accesses it. Commands are given without the key, which becomes their first argument.
  * Replies are not transformed: `HGETALL` returns a flat array. Errors of the client pass through unchanged. A command
- * with more than 7,998 further arguments is refused with a `LockOptionsError`.
+ * with more than 7,998 further arguments is refused with a `LockOptionsError`. If you split it, each part is fenced,
+ * but a later holder can take over between two of them.
  */
 export interface FencedKey {
   /**

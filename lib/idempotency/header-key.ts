@@ -18,8 +18,8 @@ export interface HeaderKeyOptions {
    *
    * Default: the `scope` of the module. Without either, the application does not start.
    *
-   * A retry for another tenant is refused with status 422. If the route itself moves its user to another tenant, give
-   * the decorator the same `scope`, which replaces that comparison.
+   * Unless it is `'global'`, a retry for another tenant is refused with status 422. If the route itself moves its user
+   * to another tenant, give the decorator the same `scope`, which replaces that comparison.
    */
   readonly scope?: IdempotencyScope | 'global' | undefined;
   /**
@@ -47,8 +47,9 @@ const RULES = {
  * such a route `storeIf: ({ error, status = 200 }) => !error && status < 400`, and verify the signature in a guard. Add
  * `fingerprint: () => null`, or a redelivery with a new timestamp in its body is refused with status 422.
  *
- * A key has at most 255 printable ASCII characters, and at most 2,048 together with its route and scope. `k`, `"k"` and
- * `k` in two headers are one key, although one in quotes takes a second record, for 0.1.0.
+ * A key has at most 255 printable ASCII characters, and at most 2,048 together with its route and scope. It is the same
+ * key if it is sent in double quotes, or twice. Such a request takes a second record, because 0.1.0 looks for it as it
+ * was sent.
  *
  * Each route has its own keys, by method, declared path, versions, host and Fastify constraints. After a deploy that
  * adds a version, or renames `:id` to `:orderId`, a retry of an earlier request runs the method again.
@@ -56,13 +57,13 @@ const RULES = {
  * A request is refused with these statuses:
  *
  * - 400 if it has the header with different values, or with that of an unset variable: an empty string, `undefined`,
- *   `null`, `nil`, `None`, `NaN`, `[object Object]` or the nil UUID. As with any key, also if a value of the key or the
- *   scope is missing, an unsafe integer or too long.
+ *   `null`, `nil`, `None`, `NaN`, `[object Object]` or the nil UUID. Also if the key is too long, or the scope is
+ *   missing, an unsafe integer or too long.
  * - 415 if its content is not parsed when the handler starts, such as raw XML or the streams of `@fastify/multipart`,
  *   and the route has no `fingerprint`.
  * - 422 if it reuses a key with another URL, body or multer upload. The order of query parameters does not matter, and
  *   a `fingerprint` replaces the body and the uploads.
- * - 500 if a key, scope or fingerprint function throws. Check the input in a guard or a pipe, or read it with `?.`.
+ * - 500 if a scope or fingerprint function throws. Check the input in a guard or a pipe, or read it with `?.`.
  *
  * With `@nestjs/swagger`, the route's descriptions of 400, 409, 410, 422 and 503 replace those from
  * `addGlobalResponse()`, or from a subclass that only inherits the route. To keep yours, put `@ApiResponse()` on the

@@ -63,9 +63,10 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    *
    * It counts from the acquisition of the key until the call begins to store its record, so it includes the wait for a
    * `@DistributedLock()` below, and a handler's interceptors. A call that reaches it logs a warning, emits
-   * `possibleDuplicate`, and keeps its other locks. A shutdown no longer waits for it. When that call ends:
+   * `possibleDuplicate`, and keeps its other locks. A shutdown no longer waits for it. If it fails later, its error is
+   * thrown, and the key stays as it is. If it succeeds:
    *
-   * - If the key is free, its outcome is recorded as usual. A failure is thrown, and leaves the key as it is.
+   * - If the key is free, its outcome is recorded as usual.
    * - If a repeat has been recorded, the late call returns that result, but a route sends its own response.
    * - If a repeat is running, the late call waits for it, for the longer of `wait` and `lockTtl`. After that, it
    *   returns its own result without a record.
@@ -166,8 +167,8 @@ export interface IdempotencyModuleOptions extends Pick<
    * includes `default`.
    *
    * A repeat takes one round trip, and a first run costs about as much as a locked call. Redis and PostgreSQL notify
-   * waiting calls, and MySQL and SQLite are polled. A second application on one store needs other operation names, or
-   * its own prefix or table.
+   * waiting calls, and MySQL, SQLite and MongoDB are polled. A second application on one store needs other operation
+   * names, or its own prefix or table.
    */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /**
@@ -213,7 +214,8 @@ export interface IdempotencyModuleOptions extends Pick<
   readonly startupTimeout?: Duration;
   /**
    * Whether to open each record store on first use instead of at bootstrap, so that the application starts even if one
-   * is unreachable. A call retries it for up to `wait`, as in any other outage.
+   * is unreachable. A call retries it for up to `wait`, as in any other outage. A wrong password is then noticed only
+   * at the first call.
    * @default false
    */
   readonly lazyConnect?: boolean;

@@ -35,8 +35,8 @@ export class IdempotencyService {
    * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
    * external services too, or use `onceInTransaction()` for effects in your database.
    *
-   * A callback must not call itself with the same key, as in a recursive retry, which fails with `LockOptionsError`.
-   * Retry in a loop instead.
+   * A call that the callback makes with the same key, as in a recursive retry, fails with `LockOptionsError`. Retry in
+   * a loop instead.
    *
    * @throws IdempotencyConflictError if the first call does not end within `wait`, or `maxWaiters` calls are waiting
    * @throws IdempotencyMismatchError if the key was used with another fingerprint

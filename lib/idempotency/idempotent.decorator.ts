@@ -48,8 +48,8 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    * compared whole, except for the fields of its token or session.
    *
    * A tenant is a property of the user or the request, or a header, whose name ends in `tenant`, `org`, `organization`,
-   * `account`, `workspace`, `company` or `merchant`, with or without `id`. One of the user counts only if both requests
-   * have it, because the first call may have created it.
+   * `organisation`, `account`, `workspace`, `company` or `merchant`, with or without `id`. A property of the user
+   * counts only if both requests have it, because the first call may have created it.
    *
    * If the key names an account, its members share the result: the user is left out, also from a module's scope such as
    * `acme:7`. Without `request.user`, that whole scope is left out. A key names an account if it reads the user, as in
@@ -67,15 +67,16 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
    * first, or `null` for none. On a handler, it replaces the default: the content of the request.
    *
-   * Convert a DTO with `{ ...dto }`, or with `instanceToPlain(dto)` if it is nested. If the function returns
-   * `undefined`, a handler compares its content, and any other method fails with `LockOptionsError`.
+   * The data is compared like {@link IdempotencyOptions.fingerprint}. Convert a DTO with `{ ...dto }`, or with
+   * `instanceToPlain(dto)` if it is nested. If the function returns `undefined`, a handler compares its content, and
+   * any other method fails with `LockOptionsError`.
    *
    * The content is the body, the query and multer's uploads, the arguments of a resolver, or the payload of a message.
    * It is read after the pipes, so a pipe that adds a timestamp must return a copy. A body that is not parsed by then
    * cannot be compared. Under a template or a key function, these parts are left out:
    *
    * - The top-level fields `timestamp`, `ts`, `sentAt`, `nonce`, `sign`, `signature`, `attempt`, `attempts`, `traceId`,
-   *   `correlationId`, `notify_time` and `pending_webhooks`, in any case, and also with an underscore.
+   *   `correlationId`, `notify_time` and `pending_webhooks`, in upper or lower case, and also spelled like `sent_at`.
    * - The claims of a `user` field that change with its token, such as `iat`. If the user is known, also the fields
    *   `accessToken`, `jwt`, `authorization` and `authentication`.
    * - All of a webhook's content. A route counts as a webhook if its key has `<event.id>`. In a request without a user
@@ -121,7 +122,10 @@ const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header
  * has an `@Idempotent()` of its own.
  *
  * That includes inherited routes, and the requests to an `@All()` route that write. A subclass that adds such routes
- * needs the decorator too. A route that other code calls runs without a record of its own.
+ * needs the decorator too. If other code calls a route that its controller covers, it runs without a record of its own.
+ * With the decorator on the method, such a call fails.
+ *
+ * {@link header} describes the key, and the overload for templates how responses are recorded.
  */
 export function Idempotent(key: HeaderKey, options?: IdempotentOptions): RefusesVoid & MethodDecorator & ClassDecorator;
 /** Exempts a route from the `@Idempotent()` of its controller. */
@@ -140,9 +144,18 @@ export function Idempotent(key: false): MethodDecorator;
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *
  * A key that reads a header must also identify the client, or one client could send the key of another. The start-up
- * checks that, but cannot see custom parameter decorators, services, or the properties that a key function reads. A
- * UUID or an ObjectId is one key in upper and in lower case. One in upper case takes two records, because 0.1.0 looks
+ * checks that, but cannot see custom parameter decorators, services, or the properties that a key function reads.
+ *
+ * A UUID or an ObjectId is one key in upper and in lower case. One in upper case takes two records, because 0.1.0 looks
  * for it under that spelling.
+ *
+ * On a route, a request receives status 400 if a value of its key is missing, an unsafe integer or too long. It
+ * receives 500 if a key, scope or fingerprint function throws, so check the input in a guard or a pipe, or read it with
+ * `?.`.
+ *
+ * A method whose declared return type is a stream is refused. If it returns an Observable nevertheless, the last value
+ * is its result. With several values, the call fails after the work, and repeats receive status 410. That does not
+ * apply to a route, a resolver or an event handler.
  *
  * On Express, Fastify and `@nestjs/platform-node`, a response is recorded after serializers and filters, and ends after
  * the record is stored, unless the handler sends it itself. Compression middleware and Fastify's `onSend` hooks run

@@ -44,9 +44,9 @@ export function lockInTransaction(
  * snapshot can hide those writes. The call then fails: always on PostgreSQL, and on MySQL and MariaDB if the key has
  * had another holder since the transaction's first read or lock.
  *
- * The lock excludes only other `lockInTransaction()` calls with the same `mode` and `table`, not the users of a lock
- * store. It works behind PgBouncer in transaction mode. It is local to one server, so Galera and multi-primary Group
- * Replication do not lock the key on other nodes.
+ * The lock excludes only other `lockInTransaction()` calls with the same `mode`, and for row locks the same `table`. It
+ * does not exclude the users of a lock store, and needs no `LockModule`. It works behind PgBouncer in transaction mode.
+ * It is local to one server, so Galera and multi-primary Group Replication do not lock the key on other nodes.
  *
  * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
  * contention also fails the calls that are queued behind it. A concurrent branch can outlive a rollback: with pg,
@@ -58,9 +58,11 @@ export function lockInTransaction(
  * for the first time, until yours ends. On MySQL and MariaDB, a concurrent nested transaction and a call can make each
  * other fail.
  *
- * A lock on a standby or a demoted primary would exclude nobody, so the call fails there. Roll back and discard the
- * connection (`client.release(true)` with pg, `connection.destroy()` with mysql2), so that the pool connects to the new
- * primary. A transaction that holds a lock is not notified of a failover, nor is one that waits on PostgreSQL.
+ * A lock on a standby or a demoted primary would exclude nobody, so the call fails there with `LockUnavailableError`.
+ * It checks for recovery and `default_transaction_read_only` on PostgreSQL, and for `read_only` and `innodb_read_only`
+ * on MySQL and MariaDB. Roll back and discard the connection (`client.release(true)` with pg, `connection.destroy()`
+ * with mysql2), so that the pool connects to the new primary. A transaction that holds a lock is not notified of a
+ * failover, nor is one that waits on PostgreSQL.
  *
  * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
  *   passes to its transaction callback
@@ -73,7 +75,7 @@ export function lockInTransaction(
  *   ended the transaction during the call; roll back. With `retryable: false`, the transaction is read-only
  * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing, lacks a
  *   column or a privilege, is not InnoDB, or has row-level security; roll back, because on MySQL and MariaDB the key
- *   may stay locked until then
+ *   may stay locked until then. Nothing checks the tables at start-up
  * @throws LockKeyError when the key is not a well-formed string of 1 to 2,048 characters
  */
 export function lockInTransaction(

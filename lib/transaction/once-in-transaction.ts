@@ -113,7 +113,8 @@ const enclosingCalls = new AsyncContext<
  * with the same key waits for the first transaction, and receives its result if it commits.
  *
  * Call it before the transaction reads the data that the callback depends on. It covers only effects in the database: a
- * rollback cannot undo a charge made through another service.
+ * rollback cannot undo a charge made through another service. Await it before the transaction ends, because a callback
+ * that outlasts a rollback writes outside the transaction.
  *
  * The calls in one transaction run one after the other, even in a `Promise.all()`. If one fails, those behind it fail
  * with the same error. Except on SQLite, contention for the key fails only its own call, so you can catch that error
@@ -124,9 +125,9 @@ const enclosingCalls = new AsyncContext<
  * has an ID in upper case. The server has room for a few thousand, so commit many keys in batches, such as of 100. All
  * schemas share these locks, so put the tenant into the key even if it has its own schema.
  *
- * On MySQL, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back; retry, as
- * after any deadlock. To tell one transaction from the next, a call runs `SHOW SESSION STATUS`, and assigns the
- * variable `@nestjs_distributed_lock_session`. A proxy such as ProxySQL or RDS Proxy then stops sharing that server
+ * On MySQL and MariaDB, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back;
+ * retry, as after any deadlock. To tell one transaction from the next, a call runs `SHOW SESSION STATUS`, and assigns
+ * the variable `@nestjs_distributed_lock_session`. A proxy such as ProxySQL or RDS Proxy then stops sharing that server
  * connection, until it is closed or reset.
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
@@ -134,7 +135,8 @@ const enclosingCalls = new AsyncContext<
  * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set.
  *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`, and a warning is
  *   logged once for each class
- * @throws LockOptionsError when a table is missing or unusable, or `serialize` does not return plain data; roll back
+ * @throws LockOptionsError when a table is missing or unusable, `serialize` does not return plain data, or
+ *   `deserialize` returns nothing; roll back
  * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
  * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
  *   `SERIALIZABLE`); retry the transaction

@@ -40,18 +40,18 @@ export interface TransactionLockOptions {
    * `max_locks_per_transaction` × `max_connections` entries, and when they run out, statements fail with
    * `out of shared memory`. Choose `'row'` to see the keys as rows.
    *
-   * On MySQL and MariaDB, a call takes ten to twelve round trips and one write, or four fewer with `ignoreSnapshot`.
+   * On MySQL and MariaDB, a call takes one write, and ten to twelve round trips. `ignoreSnapshot` saves four of them.
    *
    * @default 'advisory' on PostgreSQL, otherwise 'row'
    */
   readonly mode?: TransactionLockMode;
   /**
    * Whether to issue a fencing token. In either mode, this needs the objects that `postgresSchema()` or `mysqlSchema()`
-   * creates for the feature `'transaction'`.
+   * creates for the feature `'transaction'`. On PostgreSQL, the role needs `UPDATE` on the sequence.
    *
    * Only writes outside the database need a token, because the database rejects those of a transaction that has ended.
-   * Tokens follow the server's clock, so they also increase after a crash or a failover. On MySQL, issuing one changes
-   * `LAST_INSERT_ID()`.
+   * Tokens follow the server's clock, so they also increase after a crash or a failover. On MySQL and MariaDB, issuing
+   * one changes `LAST_INSERT_ID()`.
    *
    * @default false
    */

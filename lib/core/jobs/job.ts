@@ -17,8 +17,8 @@ export interface JobOptions {
    * every instance needs the same spelling, even of a UUID.
    *
    * Two jobs with `@OnOneInstance()` cannot share a key, so the start-up also fails if two classes inherit one. Jobs
-   * with `@WithoutOverlapping()` can, and then never run at the same time. A second application on the store needs
-   * other keys, or its own prefix or table.
+   * that have only `@WithoutOverlapping()` can, and then never run at the same time. A second application on the store
+   * needs other keys, or its own prefix or table.
    */
   readonly key?: string | (() => string);
   /** The name of the store, if the module has several. */
@@ -38,9 +38,9 @@ export interface OnOneInstanceOptions extends JobOptions {
    * How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default:
    * `'1m'`.
    *
-   * An instance that wakes up from a pause runs only the most recent tick. During an outage, the instances retry each
-   * tick for this long, and then log a `LockUnavailableError`. A frequent job can therefore start several ticks at
-   * once, in any order, of which `@WithoutOverlapping()` may skip some.
+   * Without `catchUp`, an instance that wakes up from a pause runs only the most recent tick. During an outage, the
+   * instances retry each tick for this long, and then log a `LockUnavailableError`. A frequent job can therefore start
+   * several ticks at once, in any order, of which `@WithoutOverlapping()` may skip some.
    */
   readonly maxDelay?: Duration;
   /**
@@ -59,7 +59,7 @@ export interface OnOneInstanceOptions extends JobOptions {
    * How many more times a tick runs, on any instance, if it throws or its process dies. Work that the failed run has
    * done is then done again, so make it idempotent by `currentTick().scheduledAt`. Default: 0.
    *
-   * A tick whose success has reached the store never runs again.
+   * A tick whose success has reached the store never runs again, unless the store loses that write.
    */
   readonly retries?: number;
   /** The time between a failure and its retry. Default: `'10s'`. */
@@ -83,7 +83,7 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
    *
    * The tick is the latest scheduled time of the `CronJob`, so a loop over many keys must end before it fires again.
    * `cron` blocks the event loop for some milliseconds whenever a `CronJob` fires, so let thousands of keys with one
-   * schedule share one job.
+   * schedule share one job. The option `cronJobs: false` of `ScheduleModule` does not stop a `CronJob` that you create.
    *
    * A missed tick, and a retry that a shutdown has left, wait for the next call with that key. Make the same call once
    * the application is ready too, as after `app.listen()`. The call does not wait for the start-up, because a hook may

@@ -34,19 +34,21 @@ import { takeScheduledRun } from './scheduler.js';
  * each start. A schedule without a name appears in `SchedulerRegistry` and `@nestjs/observe` as `Class.method (1)`.
  *
  * With `catchUp` or `retries`, which `@Timeout()` does not support, the job is durable. Each run holds the lock
- * `<key>:durable-run`. A tick that fires meanwhile waits, with a warning, for up to `catchUp`, or without that option
- * `maxDelay`. The progress stays in the store until a year after the next tick. If the store loses it, the job starts
- * afresh within a minute, without the earlier ticks. If the store goes back to an older state, the running instances
- * restore the progress. If they have restarted too, the ticks since that state run again.
+ * `<key>:durable-run`, which `locks.current()` returns, so that it can stop if the lock is lost. A tick that fires
+ * meanwhile waits, with a warning, for up to `catchUp`, or without that option `maxDelay`. The progress stays in the
+ * store until a year after the next tick. If the store loses it, the job starts afresh within a minute, without the
+ * earlier ticks. If the store goes back to an older state, the running instances restore the progress. If they have
+ * restarted too, the ticks since that state run again.
  *
  * Each instance leaves a tick to those that are more likely to stay. One that listens for HTTP requests claims it at
  * once. A worker or a script does so after 400 ms, or after 50 ms if it ran the previous tick, and an instance that has
  * not finished its start-up after 800 ms. A script therefore gets a tick if no server is up, or if its clock is 400 ms
- * ahead. Beside workers, it can get those of an `@Interval()`, and of a job that they have not run yet.
+ * ahead. If the other instances are workers, it can also get the ticks of an `@Interval()`, and of a job that they have
+ * not run yet.
  *
- * If a server was there in the previous period of an `@Interval()`, the others wait for the period's end. A new process
- * without HTTP leaves the missed ticks and retries of a durable job to the servers that had it, even while none is up.
- * That lasts for `maxDelay`, or half of `catchUp` if that is less.
+ * The timer of an `@Interval()` fires anywhere in its period, so a process without HTTP waits for the period's end if a
+ * server has asked for the previous one. It also leaves the missed ticks and retries of a durable job to the servers
+ * that had it, even while none is up. That lasts for `maxDelay` after its start, or half of `catchUp` if that is less.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts
