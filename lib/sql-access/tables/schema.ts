@@ -74,15 +74,16 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, callSite
  * - the table `distributed_lock_waiter`, which is the queue
  * - the sequence `distributed_lock_fence` and the function `distributed_lock_next_token`, which issue fencing tokens
  *
- * The feature `'transaction'` has `distributed_lock_tx`, `distributed_lock_tx_fence` and
- * `distributed_lock_tx_next_token`.
+ * The feature `'transaction'` has the table `distributed_lock_tx`, the sequence `distributed_lock_tx_fence` and the
+ * function `distributed_lock_tx_next_token`. `'records'` has the table `idempotency_record`, and `'once'` has
+ * `distributed_lock_once`.
  *
  * New objects receive the default privileges, except those for the public API of Supabase, Neon or PostgREST: `anon`,
  * `authenticated`, `anonymous` and `web_anon`, and `PUBLIC` if one of these roles exists. Readers of a new table can
  * also read its sequence, as `pg_dump` must. Existing objects keep their grants.
  *
- * If you write the definitions yourself, keep `vacuum_truncate = false`. Without it, `VACUUM` briefly locks a table to
- * shrink it, which can cancel a backup on a replica.
+ * If you write the definitions yourself, keep `vacuum_truncate = false`, also for `toast`. Without it, `VACUUM` briefly
+ * locks a table to shrink it, which can cancel a backup on a replica.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid
@@ -94,6 +95,10 @@ export function postgresSchema(options: SchemaOptions = {}): readonly string[] {
 /**
  * Returns the statements that create the tables of a feature in the selected database of MySQL or MariaDB, for a
  * migration. They are idempotent.
+ *
+ * The lock store has the tables `distributed_lock`, `distributed_lock_waiter` and `distributed_lock_queued`, and the
+ * record store has `idempotency_record`. They must be InnoDB, and a store needs `SELECT, INSERT, UPDATE, DELETE` on its
+ * tables.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid

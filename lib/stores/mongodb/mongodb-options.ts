@@ -21,7 +21,8 @@ import { splitUrl, type UrlParameter } from '../common/url-parameters.js';
 export interface MongodbOptions {
   /**
    * The `mongodb://` or `mongodb+srv://` connection string, such as the one that Mongoose is given. The store creates
-   * its own client from it. `undefined` is refused, so that an unset variable is found at start-up.
+   * its own client from it, so locks do not wait behind your queries, and Mongoose may disconnect first at shutdown.
+   * `undefined` is refused, so that an unset variable is found at start-up.
    */
   readonly url: string | URL | undefined;
   /** The name of the database. @default the database in `url` */
@@ -31,9 +32,9 @@ export interface MongodbOptions {
    * other.
    *
    * A TTL index on `sweepAt` deletes a document about ten minutes after it has expired. Mongoose's `autoIndex` and
-   * `syncIndexes()` do not touch it. If you drop the collection, all locks are lost, and no document is deleted until
-   * the next start has restored the index. Do not write its documents in your own transactions: an open one delays
-   * other keys too, by up to `commandTimeout`.
+   * `syncIndexes()` do not touch the collection, because it has no model. If you drop the collection, all locks are
+   * lost, and no document is deleted until the next start has restored the index. Do not write its documents in your
+   * own transactions: an open one delays other keys too, by up to `commandTimeout`.
    *
    * @default 'distributed_lock' for locks, and 'idempotency_record' for records
    */
@@ -47,8 +48,9 @@ export interface MongodbOptions {
    * as their `wait` lasts. Renewals do not wait for them.
    *
    * Here and in `url`, the store overrides read and write concerns, the read preference, retryable writes, timeouts,
-   * `minPoolSize` and the options for decoding BSON. On a standalone server after 7.0, it waits for the journal, which
-   * the in-memory storage engine refuses.
+   * `minPoolSize` and the options for decoding BSON. A standalone server after 7.0 confirms a majority write before it
+   * is on disk. There the store writes with `{ w: 1, journal: true }` instead, which the in-memory storage engine
+   * refuses.
    */
   readonly options?: object | undefined;
   /**

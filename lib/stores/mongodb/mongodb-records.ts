@@ -24,8 +24,11 @@ import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSe
 const DEFAULT_COLLECTION = 'idempotency_record';
 
 /**
- * Creates a store for idempotency records in MongoDB. Each record is one document, which a TTL index deletes
- * about ten minutes after it has expired. A process that waits for a call in flight polls.
+ * Creates a store for idempotency records in MongoDB. Each record is one document, which a TTL index deletes about ten
+ * minutes after it has expired. A process that waits for a call in flight polls.
+ *
+ * A call that replaces the expired lease of another sets the field `takenOverBy`, from which it learns to emit
+ * `possibleDuplicate`.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  * @experimental It has not been run on Atlas, and can change in any release.

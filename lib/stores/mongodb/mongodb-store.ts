@@ -39,12 +39,13 @@ const DEFAULT_COLLECTION = 'distributed_lock';
  * is installed, and otherwise the package `mongodb`.
  *
  * A lock is a lease in the key's document. Writes go to the primary, and wait for a majority or, on a standalone
- * server, for the journal. Times are those of the server. Waiters poll, and a free key is reserved for the process that
- * has waited longest. Only exclusive locks are supported.
+ * server, for the journal. Times are those of the server. Only exclusive locks are supported.
  *
- * Waiters poll every 10 to 250 ms, and so does an idle leader candidate. One poll a second is a write. A waiter that
- * stalls for one to two seconds loses its position, so the store does not promise `fifo`, and one that crashes can
- * block a free key for as long. From 8 concurrent acquisitions or releases on, up to 128 share one write and one read.
+ * Waiters poll every 10 to 250 ms, and so does an idle leader candidate. One poll a second is a write. A free key is
+ * reserved for the process that has waited longest. However, a waiter that stalls for one to two seconds loses its
+ * position, so the store does not promise `fifo`, and one that crashes can block a free key for as long.
+ *
+ * From 8 concurrent acquisitions or releases on, up to 128 share one write and one read.
  *
  * A fencing token is the larger of the key's last token plus one and the server's time in microseconds. The last token
  * is deleted with its document, so tokens decrease if the clock goes back by more than ten minutes.

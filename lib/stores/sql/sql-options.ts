@@ -21,8 +21,8 @@ import { isTlsKey } from './url/url-tls.js';
 /** The options that the PostgreSQL and MySQL stores have in common. */
 export interface SqlServerOptions extends DataLossOptions {
   /**
-   * The name of the lock table, and the prefix of related tables. Processes must use the same name to exclude each
-   * other.
+   * The name of the lock table, of at most 48 characters, and the prefix of related tables. Processes must use the same
+   * name to exclude each other.
    *
    * @default 'distributed_lock'
    */
@@ -30,9 +30,9 @@ export interface SqlServerOptions extends DataLossOptions {
   /**
    * Whether to create missing tables at start-up. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
    *
-   * A store needs `CREATE` only if something is missing, so a role without it does not require `false`. If the table of
-   * locks or records is dropped later, calls fail until it exists again. The store recreates it while running only with
-   * `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
+   * A store needs the privilege `CREATE` only if something is missing, so this can stay `true` for a role that lacks
+   * it. If the table of locks or records is dropped later, calls fail until it exists again. The store recreates it
+   * while running only with `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
    *
    * @default true
    */
@@ -40,9 +40,11 @@ export interface SqlServerOptions extends DataLossOptions {
   /**
    * The timeout of one statement, after which the server counts as unavailable and the session is terminated.
    *
-   * The store does that with `pg_terminate_backend()` or `KILL CONNECTION`, which need no privilege, so that retries do
-   * not pile up. PostgreSQL logs `FATAL: terminating connection due to administrator command`. Behind a pooler or a
-   * proxy, or after `SET ROLE` on PostgreSQL, it cannot always end the session, so set the server's own timeouts.
+   * Terminating it keeps retries from piling up on the server. The store uses `pg_terminate_backend()` or
+   * `KILL CONNECTION`, which need no privilege. PostgreSQL logs
+   * `FATAL: terminating connection due to administrator command`. Behind a pooler or a proxy, or after `SET ROLE` on
+   * PostgreSQL, it cannot safely end the session. It then stops nothing on MySQL, and sends PostgreSQL a cancel request
+   * that does not always arrive, so set the server's own timeouts.
    *
    * @default '1s'
    */
@@ -67,6 +69,9 @@ export interface SqlServerOptions extends DataLossOptions {
    * Connections send a TCP keep-alive after 10 idle seconds, and close after two idle minutes. The next call then needs
    * a login, which counts towards its `wait`. MySQL counts such a close in `Aborted_clients`, and MariaDB logs
    * `Aborted connection`. Both are harmless.
+   *
+   * On PostgreSQL, connections close sooner, after pg's `idleTimeoutMillis`. With pg 8.16 or later, one stays open for
+   * the two minutes, because a busy process may not manage a new login in time.
    *
    * @default 10; 5 with `pool`
    */

@@ -58,7 +58,8 @@ export type SqlClient =
  *
  * - Prisma, Kysely and wrappers around a pool, and TypeORM with replication on MySQL
  * - a function as Knex's `connection` or as MikroORM's `password`, except for MikroORM 7 on PostgreSQL
- * - a `beforeConnect` hook of Sequelize, and the connection hooks of MikroORM 7
+ * - a `beforeConnect` hook of Sequelize, and in MikroORM 7, connection hooks or `driverOptions` that are not a plain
+ *   object
  */
 export type PoolOwner =
   Having<'createQueryRunner' | '$with' | 'raw' | 'getDriver' | 'getDialect'> | { readonly em: object };

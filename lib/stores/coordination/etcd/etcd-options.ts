@@ -57,9 +57,9 @@ export interface EtcdStoreOptions extends DataLossOptions {
    * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks; `app` and
    * `app/billing` share none.
    *
-   * `lock/<SHA-256 of the key>/…` are the entries of a queue, each with the key, the owner token and the label.
-   * `lock/sessions/<lease>` marks a lease. A forced release creates and deletes `lock/sessions/<lease>/evicted`, to
-   * notify the holder. All of them are deleted with their lock or lease.
+   * With the default, `lock/<SHA-256 of the key>/…` are the entries of a queue, each with the key, the owner token and
+   * the label. `lock/sessions/<lease>` marks a lease. A forced release creates and deletes
+   * `lock/sessions/<lease>/evicted`, to notify the holder. All of them are deleted with their lock or lease.
    * @default 'lock'
    */
   readonly prefix?: string | undefined;

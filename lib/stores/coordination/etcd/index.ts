@@ -20,11 +20,16 @@ export type EtcdLockStore = GuardingLockStore<EtcdClause>;
  * A granted lock survives the loss of any minority of members. The fencing token is the entry's create revision. {@link
  * GuardingLockStore.guardTxn} makes etcd itself reject the writes of a stale holder.
  *
- * Use one `ttl` for a key. A caller that takes the place of one that has timed out keeps the `ttl` of that one, and a
- * hand-off passes it on. `lock.extend()` is useful only with `renew: false`.
+ * The start-up checks the version of only one member, so upgrade all of them. Besides an old version, `allowDataLoss`
+ * allows `minHold` and `@OnOneInstance()`, although a lock or a claim ends early if its process stops.
  *
- * If an entry is removed, the next process acquires the key at once. `forceRelease()` notifies the holder, but it
- * learns of a manual removal only at its next renewal. An entry of a later release counts as exclusive.
+ * Use one `ttl` for a key. If a waiting call times out, the next call of its process takes over its entry, and with it
+ * a `ttl` that can be shorter than its own. A hand-off passes that `ttl` on to further calls. `lock.extend()` is useful
+ * only with `renew: false`.
+ *
+ * If an entry is removed, the next process acquires the key at once. `forceRelease()` notifies the holder. After a
+ * manual removal, the holder finds out only at its next renewal. An entry that the store does not understand, such as
+ * one from a later version of this package, counts as exclusive.
  *
  * A process sends up to 64 acquisitions at a time. Further calls queue in the process, mostly newest first, and are
  * dropped unsent when their `wait` ends or a request in flight fails.

@@ -21,12 +21,15 @@ export type ZookeeperLockStore = GuardingLockStore<ZookeeperClause>;
  * A granted lock survives the loss of any minority of servers. The fencing token is the zxid that created the node.
  * {@link GuardingLockStore.guardTxn} makes ZooKeeper itself reject the writes of a stale holder.
  *
- * If a node is removed, manually or by `forceRelease()`, its holder is notified at once. A node of a later release
- * counts as exclusive. Acquisitions beyond 64 at a time queue in the process, as with `etcdStore()`.
+ * If a node is removed, manually or by `forceRelease()`, its holder is notified at once. A node that the store does not
+ * understand, such as one from a later version of this package, counts as exclusive.
+ *
+ * A process sends up to 64 acquisitions at a time. Further calls queue in the process, mostly newest first, and are
+ * dropped unsent when their `wait` ends or a request in flight fails.
  *
  * After 2,147,000,000 entries, a key's sequence counter has to start again, which needs an empty queue. New calls then
- * poll, in no particular order, until the current holders and waiters have left. Processes of release 0.1.0 do not wait
- * for that, and can delay the others. Fencing tokens keep increasing.
+ * poll, in no particular order, until the current holders and waiters have left. Processes with version 0.1.0 of this
+ * package do not wait for that, and can delay the others. Fencing tokens keep increasing.
  *
  * Lock in the main thread. A worker thread that blocks while idle, as Piscina's do, can keep its place in a queue for
  * 30 s, and delay the waiters behind it.

@@ -16,12 +16,22 @@ export type { RedlockStoreOptions } from './redlock-options.js';
  * for as long as the longest lease, or a key can have two holders. If that matters, use `redisStore` with a fenced
  * resource, or a consensus-based store.
  *
- * `forceRelease()` is not atomic across the servers. If it misses one while the holder is restoring its vote there, the
- * holder can keep the lock, so check the result with `inspect()`.
+ * The start-up refuses a server that is listed twice, a replica that accepts writes, a node of a larger cluster, and
+ * twemproxy. A single server is accepted with a warning, for a migration. One that is unreachable also causes a
+ * warning, and joins when it is back, if it then passes the same checks.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs. Without `INFO`, the store detects
- * neither eviction nor a server that is listed under two addresses. Without pub/sub, a process that keeps reacquiring a
- * key can starve the others.
+ * A server at `maxmemory` grants no new locks, but renews and releases existing ones. If a server is demoted, or its
+ * connection is silently dropped, the store reconnects to its address. A promoted replica may lack locks, like a server
+ * that has lost its data.
+ *
+ * After a renewal, the holder restores its lock on each server where the key is free. `forceRelease()` is not atomic
+ * across the servers. If it misses one during such a restoration, the holder can keep the lock, so check the result
+ * with `inspect()`.
+ *
+ * The guide "Hosted services" lists the permissions that the Redis user needs. Without `+info`, the store detects
+ * neither eviction nor a server that is listed under two addresses. Without `+publish +subscribe +unsubscribe` and the
+ * channel pattern, it warns once for each server, and waiters poll. A process that keeps reacquiring a key can then
+ * starve the others.
  *
  * @example
  * ```ts

@@ -25,13 +25,7 @@ export interface RedlockStoreOptions extends DataLossOptions {
    * refused.
    */
   readonly clients?: readonly RedisClient[] | undefined;
-  /**
-   * One `redis://` or `rediss://` URL for each node. The store creates its own clients, and closes them at shutdown.
-   *
-   * It refuses a server that is listed twice, a replica that accepts writes, a node of a larger cluster, and twemproxy.
-   * A single node is accepted with a warning, for a migration. A node that is unreachable at start-up also causes a
-   * warning, and joins when it is back, unless it evicts keys.
-   */
+  /** One `redis://` or `rediss://` URL for each node. The store closes its clients at shutdown. */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
    * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its key names and
@@ -42,7 +36,7 @@ export interface RedlockStoreOptions extends DataLossOptions {
    * The store does not call the instance, because `redlock` 4 reports a held key and an outage as the same error. It
    * therefore ignores `retryCount`, `retryDelay`, `retryJitter`, `automaticExtensionThreshold`, `driftFactor`, and the
    * listeners for `error` and `clientError`. Use `wait`, `pollInterval`, `renew` and the module's events instead. The
-   * store allows for the same clock drift as the package does by default.
+   * store allows for a clock drift of 1% of the `ttl` plus 2 ms, which is the package's default.
    *
    * It rejects an instance with a Cluster client (use `redisStore()`), a custom acquire script, or clients of
    * node-redis 4 or older (pass `urls` with `prefix: ''`). It does not open if the instance's `db` setting, which

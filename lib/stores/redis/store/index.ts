@@ -24,20 +24,27 @@ export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
  *
  * A lock may be granted twice around a failover. The store makes that rare by waiting for a replica (see
  * {@link RedisStoreOptions.waitReplicas}); where it matters, have the resource check the fencing token. Tokens increase
- * across all keys of a prefix, or in a cluster across the keys of a hash slot. The store refuses a server that evicts
- * keys, such as a cache, unless `allowDataLoss` is set. In a cluster, it checks every primary.
+ * across all keys of a prefix, or in a cluster across the keys of a hash slot. They follow the server's clock, and so
+ * keep increasing after a loss of data, unless that clock has been set back.
+ *
+ * The store refuses a server that evicts keys, such as a cache, unless `allowDataLoss` is set. In a cluster, it checks
+ * every primary.
  *
  * When its server has become a replica, the store reconnects and repeats the request, so even a call with `wait: 0`
- * succeeds. With `waitReplicas: { count }`, it repeats it only within the call's `wait`. It keeps idle connections open
- * with a keep-alive after 10 s, and has a third connection while it replaces one that was dropped.
+ * succeeds. With `waitReplicas: { count }`, it repeats it only within the call's `wait`. A replica that accepts writes
+ * is noticed within a second. After a failover, a waiting process keeps its place in the queue if it has reconnected
+ * when its turn comes.
+ *
+ * The store sends a keep-alive after 10 idle seconds. It replaces a connection that the network has silently dropped,
+ * and has a third connection meanwhile.
  *
  * The guide "Hosted services" lists the permissions that the Redis user needs. Some of them are optional:
  *
  * - `+hgetall +hset +hdel +lpush` serve shared locks and permits. If one process uses those, all that lock the same
  *   keys need these entries.
  * - `+scan` serves `list()` and the inspector.
- * - `+publish +subscribe` and the channel pattern serve notifications. Grant all or none of them, to every process
- *   alike, because the releases of one that lacks them are noticed only at the next poll.
+ * - `+publish +subscribe` and the channel pattern serve notifications. Grant all or none of them, and the same to every
+ *   process. If one lacks them, the others notice its releases only at their next poll.
  * - `+ping` checks a connection after a timeout, and `+wait` waits for a replica.
  * - `+info` serves the checks for data loss, the detection of replicas, and the ready check of ioredis.
  *

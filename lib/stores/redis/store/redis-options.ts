@@ -26,21 +26,31 @@ import {
 /** The options of {@link redisStore}. Exactly one of `client`, `url` and `options.host` is required. */
 export interface RedisStoreOptions extends DataLossOptions {
   /**
-   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. An ioredis `Cluster`,
-   * `createSentinel()` of node-redis 6 and `createCluster()` of node-redis 6.2 or later are also accepted. With
-   * `@nestjs-modules/ioredis`, inject `getRedisConnectionToken()`. With Keyv, pass `await keyvRedis.getClient()`.
+   * An existing client: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or later. A `Cluster` of ioredis or
+   * iovalkey, `createSentinel()` of node-redis 6 or later, and `createCluster()` of node-redis 6.2 or later are also
+   * accepted. With `@nestjs-modules/ioredis`, inject `getRedisConnectionToken()`. With Keyv, pass
+   * `await keyvRedis.getClient()`.
    *
    * The client is the source of the settings, including its `keyPrefix`. The store opens its own connections with
    * `duplicate()`. It never connects, changes or closes the client, and the application may close it at any time.
+   *
+   * Each new connection uses the client's current credentials, such as a token of AWS IAM or Microsoft Entra ID. The
+   * store does not authenticate an open connection again. While the token is invalid, it cannot reconnect, and calls
+   * fail with `LockUnavailableError`.
    *
    * At start-up, the store sends one command through the client, and does not open if that reaches another database or
    * gets no reply. The check is skipped if the client is not connected within `connectTimeout`. A later `select()` is
    * not noticed, and does not move the locks.
    *
    * With a cluster client, the store has its two connections to each primary. With Sentinel, it also connects to the
-   * sentinels. When connecting, it skips a silent sentinel or node after 1.5 s, unless the client has its own timeout,
-   * such as the `slotsRefreshTimeout` of ioredis. node-redis cannot skip a sentinel without the timeouts in "Redis
-   * topologies". The start-up log lacks the address and database of a Sentinel or cluster client of node-redis.
+   * sentinels. The start-up log lacks the address and database of a Sentinel or cluster client of node-redis.
+   *
+   * If a sentinel or a node of a cluster is silent when the store connects, it asks the next:
+   *
+   * - ioredis does so after `sentinelCommandTimeout`, for which the store's default is 1.5 s, or in a cluster after
+   *   `slotsRefreshTimeout`.
+   * - node-redis does so in a cluster after 1.5 s, unless the root nodes have their own `connectTimeout` or
+   *   `socketTimeout`. With Sentinel, it needs the timeouts in the guide "Redis topologies".
    *
    * The type also admits the cluster and Sentinel clients of node-redis 5, because Keyv declares its client as a union
    * with them. They are refused at start-up.
@@ -49,10 +59,10 @@ export interface RedisStoreOptions extends DataLossOptions {
   /**
    * A `redis://` or `rediss://` URL, whose query may have `db` and `family`, or `unix:///path?db=0` for a Unix socket.
    * It must lead to the primary, and not to a sentinel. On a replica, even one that accepts writes, the start-up
-   * retries and then fails.
+   * retries and then fails, also with `allowDataLoss`.
    *
    * The store creates its own client, and closes it at shutdown. It uses ioredis, or node-redis if ioredis is missing
-   * or too old. If ioredis is installed but cannot be loaded, the store reports that error.
+   * or older than 5.3. If ioredis is installed but cannot be loaded, the store reports that error.
    */
   readonly url?: string | URL | undefined;
   /**
@@ -67,8 +77,8 @@ export interface RedisStoreOptions extends DataLossOptions {
    */
   readonly options?: object | undefined;
   /**
-   * The prefix of all keys and channels. Processes with the same prefix share their locks. With the default, the names
-   * in Redis are:
+   * The prefix of all keys and channels. Processes with the same prefix share their locks. With the default,
+   * `redisStore()` uses these names in Redis:
    *
    * - `{lock::KEY}`: the owner token, the fencing token and the name of the holder's process. It expires with the lock.
    * - `{lock::KEY}:holders`: the holders of a shared lock or of permits. `{lock::KEY}` is then `*`.
@@ -115,9 +125,9 @@ export interface RedisStoreOptions extends DataLossOptions {
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * By default, each grant, renewal, transfer and completed record waits for one replica while the primary has one that
-   * keeps up, and goes on without otherwise. That costs a round trip to the replica, which concurrent calls share, and
-   * makes it rare that a failover loses a write, but not impossible. `false` turns the waiting off.
+   * By default, each grant, renewal, transfer and completed record waits up to 500 ms for one replica while the primary
+   * has one that keeps up, and goes on without otherwise. That costs a round trip to the replica, which concurrent
+   * calls share, and makes it rare that a failover loses a write, but not impossible. `false` turns the waiting off.
    *
    * The default has these limits:
    *
@@ -129,7 +139,8 @@ export interface RedisStoreOptions extends DataLossOptions {
    *
    * With `{ count }`, that many replicas must confirm within `timeout` (default `'100ms'`). If fewer do, the call
    * retries until its `wait` ends, releases the key, and fails with `LockUnavailableError`. The store does not open
-   * with fewer replicas, or with a cluster client that has a `keyPrefix`.
+   * with fewer replicas, with a cluster client that has a `keyPrefix`, or on a service that lacks `WAIT` or
+   * `CLIENT INFO`, such as ElastiCache Serverless.
    * @default undefined
    */
   readonly waitReplicas?: { readonly count: number; readonly timeout?: Duration | undefined } | false | undefined;

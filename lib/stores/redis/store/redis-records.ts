@@ -49,20 +49,21 @@ export type RedisRecordsOptions = Pick<
 /**
  * Creates a store for idempotency records in Redis. Each record is one key, so every operation takes one round trip in
  * any topology. A process that waits for a call in flight is notified through pub/sub, on a connection that opens at
- * the first wait.
+ * the first wait. If the server refuses pub/sub, the store warns then, and waiters poll.
+ *
+ * With the default prefix, a record is the hash `idempotency:record:KEY`, and the channel is `idempotency:record`.
  *
  * The store refuses a server that has neither an append-only file nor a replica, unless `allowDataLoss` is set. If the
  * server has had a replica or been one, it only warns, so that instances can start during an incident. To Redis, a
  * backup with `redis-cli --rdb` is a replica too.
  *
- * A process starts at most 64 calls per round trip to Redis, so that renewals are not held up. Further calls queue for
- * up to `wait`, so keep that below the request's timeout. A cluster client and node-redis with Sentinel have no such
- * limit.
+ * For each primary, a process starts at most 64 calls for HTTP clients per round trip, and 64 others, so that renewals
+ * are not held up. Further calls queue for up to `wait`, so keep that below the request's timeout.
  *
  * Redis deletes the record of a crashed call when its `lockTtl` ends, so its repeat emits no `possibleDuplicate`.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs. `+exists` is optional: it only
- * recognizes the records of a later release.
+ * The guide "Hosted services" lists the permissions that the Redis user needs. Besides those that are optional for
+ * `redisStore()`, so is `+exists`, which only recognizes the records of a later release.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */

@@ -23,8 +23,11 @@ export interface MysqlStoreOptions extends SqlServerOptions {
    * listener selects.
    *
    * A later `USE`, as for a tenant, does not affect the store. It uses the pool's `ssl`, `stream` and `authPlugins`,
-   * and reads its password for each new connection. Listeners of `pool.on('connection')` run on the store's connections
-   * too, so register them before the application starts.
+   * which IAM authentication needs, and reads its password for each new connection. Listeners of
+   * `pool.on('connection')` run on the store's connections too, so register them before the application starts.
+   *
+   * The store needs `autocommit`. If your application turns that off, give the store a separate pool, because turning
+   * it on in yours would defeat your rollbacks.
    *
    * MikroORM has its own copy of mysql2, while the store uses the one that you install. If only yours needs
    * `allowPublicKeyRetrieval`, install the same version, or set that option in `driverOptions` (in MikroORM 6,
@@ -40,12 +43,15 @@ export interface MysqlStoreOptions extends SqlServerOptions {
    * spelled `socket` or `unix_socket`.
    *
    * The parameters of the URL, also as a `uri`, are checked and translated as for the `connection` of
-   * `postgresStore()`. The files of certificates are read once, at start-up.
+   * `postgresStore()`. The files of certificates are read once, at start-up. Unlike `sslmode=verify-full`, `ssl=true`
+   * and `tls=true` leave the checks to the option `ssl`, if you also pass that.
    */
   readonly connection?: string | URL | object | undefined;
   /**
    * The interval at which the first waiter polls for the key. While the holder stays the same, it grows to a twentieth
    * of the time waited, up to 500 ms. An idle leader candidate therefore sends about 250 statements a minute.
+   *
+   * With the default, a key passes from one process to another about 30 times a second, as measured on MariaDB.
    *
    * @default '20ms'
    */

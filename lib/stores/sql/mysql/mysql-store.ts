@@ -15,7 +15,8 @@ import { mysqlDatabase } from './mysql-database.js';
  *
  * A server with `read_only` or `innodb_read_only` counts as demoted, even if the store's user may write there. It fails
  * the start-up after `startupTimeout`. After a switchover, waiters and new calls continue on the new primary. If a NAT
- * gateway drops every connection, one request fails, which a lease with a `ttl` of 3 × `commandTimeout` survives.
+ * gateway drops every connection, one request fails, which a lease survives if its `ttl` is at least 3 ×
+ * `commandTimeout`.
  *
  * The character set, the default engine, `auto_increment_increment` and `sql_safe_updates` do not matter.
  * `binlog_format` is checked only at start-up, so do not change it to `STATEMENT` while a store runs.

@@ -17,7 +17,8 @@ import { postgresUrlOptions, schemaInUrl } from './postgres-url.js';
 export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * A pg 8 `Pool`, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with the
-   * same settings and connect hooks (see `maxConnections`). It takes no connection from your pool, and never closes it.
+   * same settings and connect hooks (see `maxConnections`). It takes no connection from your pool and never closes it,
+   * and you can end your pool at any time.
    *
    * All options are copied, including `ssl` and functions such as `password` and `onConnect`, except for `max`, `min`
    * and `connectionTimeoutMillis`. Listeners of `pool.on('connect')` run on the store's connections too, so register
@@ -34,8 +35,8 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * `serverTimezone`. It refuses an unknown one, such as `dbname`, `hostaddr` or `sslidentity`. If another client needs
    * that, give the store a copy of the URL without it.
    *
-   * The parameters for TLS can have any case, with or without `-` and `_`. Each line lists equivalent spellings, which
-   * the driver of a `pool` does not translate:
+   * The parameters for TLS can have any case, with or without `-` and `_`. Each line lists equivalent spellings. They
+   * are translated only here, and not in the URL of a `pool`:
    *
    * - `sslmode=verify-full`, `ssl-mode=VERIFY_IDENTITY`, `sslaccept=strict`, `ssl=true`, `tls=true`
    * - `sslmode=verify-ca`, `verifyServerCertificate=true`
@@ -54,7 +55,7 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * The name of the lock table. Related objects are named `<table>_waiter`, `<table>_fence` and `<table>_next_token`.
    * Processes must use the same name to exclude each other.
    *
-   * The name has at most 48 characters. It is also that of the `NOTIFY` channel.
+   * The name has at most 48 characters. The store also uses it for its `NOTIFY` channel.
    *
    * @default 'distributed_lock'
    */
@@ -62,10 +63,10 @@ export interface PostgresStoreOptions extends SqlServerOptions {
   /**
    * The schema of the tables. By default, the `schema` option of the TypeORM, MikroORM or Sequelize in `pool`. Without
    * that, the first schema in the `search_path` that contains them, or else the first that exists. The `search_path` is
-   * the session default, or the one that a connect hook sets; it is read once, at start-up. Required if the URL
-   * names another schema, as in Prisma's `?schema=`.
+   * the session default, or the one that a connect hook sets; it is read once, at start-up. Required if the URL names
+   * another schema with `?schema=`, `?currentSchema=` or `?search_path=`, which pg ignores.
    *
-   * With `search_path = staging, public`, staging can therefore share the locks in `public` with production. Set
+   * With `search_path = staging, public` and no `schema`, staging can share the locks in `public` with production. Set
    * `schema: 'staging'` to keep it apart. The schema must exist.
    */
   readonly schema?: string | undefined;

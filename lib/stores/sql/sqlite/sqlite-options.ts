@@ -31,16 +31,16 @@ export interface SqliteStoreOptions extends DataLossOptions {
    * The application's open database: a better-sqlite3 or `node:sqlite` connection, or an object of TypeORM, Drizzle,
    * Knex or MikroORM 6 on better-sqlite3. The store opens its own connection to the same file with the same driver.
    *
-   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions. Use
-   * `filename` with a separate file if those span an `await`.
+   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions, and a
+   * lock that such a transaction awaits fails. Use `filename` with a separate file if those span an `await`.
    *
    * With Prisma, MikroORM 7 or the package `sqlite3`, as in Sequelize 6, pass a `filename` other than the
    * application's. TypeORM on sql.js is not supported.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
-   * The driver for `filename`: `'better-sqlite3'`, `'node:sqlite'`, or the database class of
-   * either. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
+   * The driver for `filename`: `'better-sqlite3'` (12 or later), `'node:sqlite'`, or the database class of either. The
+   * default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
    */
   readonly driver?: SqliteDriverName | SqliteDriver | undefined;
   /**
@@ -53,15 +53,16 @@ export interface SqliteStoreOptions extends DataLossOptions {
    * Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration.
    *
    * If the file or its table is deleted later, calls fail until a file with the tables exists, and the store then
-   * switches to it. With `allowDataLoss`, the store goes on with an empty table instead.
+   * switches to it. With `allowDataLoss`, or if `NODE_ENV` is `development` or `test`, the store creates an empty table
+   * itself, unless this option is `false`.
    *
    * @default true
    */
   readonly createTable?: boolean | undefined;
   /**
-   * The interval at which the first waiter polls for the key. On Linux and macOS, changes to the write-ahead log wake
-   * waiters sooner, so polling is a fallback. On other systems, or outside WAL mode, it determines the hand-off
-   * latency.
+   * The interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms. On Linux and macOS,
+   * changes to the write-ahead log wake waiters sooner, so polling is a fallback. On other systems, or outside WAL
+   * mode, it determines the hand-off latency.
    *
    * @default '20ms'
    */

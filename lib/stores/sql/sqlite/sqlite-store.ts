@@ -23,10 +23,10 @@ const GUARANTEES: StoreGuarantees = {
  * A lock costs two short transactions. Up to 128 acquisitions and releases that start together share one. A waiter
  * whose process has died is skipped within two seconds.
  *
- * SQLite before 3.51.3 can [lose a commit](https://sqlite.org/wal.html#walresetbug) when one connection copies the
- * write-ahead log into the file while another writes. The store avoids that on its own connections. Whatever else
- * writes to the file from another process or thread, such as your application or the `sqlite3` shell, needs 3.51.3 or
- * later.
+ * SQLite before 3.51.3, as in older releases of better-sqlite3, can [lose a
+ * commit](https://sqlite.org/wal.html#walresetbug) when one connection copies the write-ahead log into the file while
+ * another writes. The store avoids that on its own connections. Whatever else writes to the file from another process
+ * or thread, such as your application or the `sqlite3` shell, needs 3.51.3 or later.
  *
  * @throws LockOptionsError when an option is missing, unknown or out of range
  */
