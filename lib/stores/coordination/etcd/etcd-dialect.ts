@@ -20,6 +20,7 @@ import { EtcdWatches } from './etcd-watches.js';
 const PROBE_TTL_SECONDS = 5;
 /** The patch release of each affected minor version that stops a former leader from revoking live leases. */
 const LEASE_FIX_PATCHES: Partial<Record<string, number>> = { '3.4': 31, '3.5': 13 };
+const UPGRADE = 'Upgrade every member to 3.5.13 or later, or to 3.4.31 or a later 3.4 release';
 
 /**
  * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
@@ -178,12 +179,12 @@ async function checkVersion(requests: EtcdRequests, timeout: number): Promise<st
   }
   const found = `etcd at ${requests.endpoints.address} has version ${version}`;
   if (/^3\.[0-3]\./.test(version))
-    throw new LockStoreError(`${found}, but locks need 3.4 or later. Upgrade etcd`, { retryable: false });
+    throw new LockStoreError(`${found}, which is too old for locks. ${UPGRADE}`, { retryable: false });
   const [, minor = '', patch] = /^(\d+\.\d+)\.(\d+)/.exec(version) ?? [];
   const fixedPatch = LEASE_FIX_PATCHES[minor];
   if (fixedPatch === undefined || Number(patch) >= fixedPatch) return [];
   return [
     `${found}, in which a leader that resumes after a pause can revoke all leases, so that a key briefly has two holders. ` +
-      'Upgrade every member to 3.5.13 or later, or to 3.4.31 or a later 3.4 release.',
+      `${UPGRADE}.`,
   ];
 }

@@ -144,7 +144,9 @@ describe('open()', () => {
   it.each(['3.2.21', '3.3.15'])('refuses etcd %s', async (version) => {
     await expect(open({ client: clientOf(version) })).rejects.toMatchObject({
       retryable: false,
-      message: expect.stringContaining(`has version ${version}, but locks need 3.4 or later`),
+      message: expect.stringContaining(
+        `has version ${version}, which is too old for locks. Upgrade every member to 3.5.13 or later, or to 3.4.31`,
+      ),
     });
   });
 
