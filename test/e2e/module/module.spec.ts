@@ -283,7 +283,7 @@ describe('LockModule', () => {
   );
 
   it('fails to start if a class uses another copy of the package', async () => {
-    const copy = '../../lib/lock.service.js?copy';
+    const copy = '../../../lib/lock.service.js?copy';
     const { LockService: OtherService } = (await import(copy)) as { LockService: typeof LockService };
     expect(OtherService).not.toBe(LockService);
 
