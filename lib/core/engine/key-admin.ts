@@ -4,7 +4,7 @@ import { canonicalKey } from '../keys/index.js';
 import { optionError } from '../options/index.js';
 import type { Backend } from './backend/backend.js';
 import { checkedInspect, checkReleased } from './backend/reply-validation.js';
-import { KeyQueues } from './waiting/key-queues.js';
+import type { KeyQueues } from './waiting/key-queues.js';
 
 /** A number of waiting calls. Unless it is exact, more may wait. */
 export interface WaitingCalls {

@@ -5,7 +5,8 @@ import { ownerToken } from './backend/owner-token.js';
 import { Caller } from './calls/caller.js';
 import type { Activity } from './calls/grace-period.js';
 import { requestFor, type LockCall, type LockRequest } from './calls/lock-request.js';
-import { Tasks } from './calls/tasks.js';
+import type { Tasks } from './calls/tasks.js';
+import type { EngineShutdown } from './engine-shutdown.js';
 import type { EngineContext } from './holding/engine-context.js';
 import { HoldSet } from './holding/hold-set.js';
 import type { Hold } from './holding/hold.js';
@@ -13,8 +14,7 @@ import { Lease } from './holding/lease.js';
 import { LockHandle, type Lock } from './holding/lock.js';
 import { requireTransfer, transfer } from './holding/transfer.js';
 import { about } from './reporting/lock-events.js';
-import { Shutdown } from './shutdown.js';
-import { KeyQueues } from './waiting/key-queues.js';
+import type { KeyQueues } from './waiting/key-queues.js';
 import { Waiter } from './waiting/waiter.js';
 
 /** Creates the locks that their callers release, and reports those that they drop instead. */
@@ -32,7 +32,7 @@ export class ManualLocks {
     private readonly context: EngineContext,
     private readonly queues: KeyQueues,
     private readonly tasks: Tasks,
-    private readonly shutdown: Shutdown,
+    private readonly shutdown: EngineShutdown,
   ) {}
 
   handleOf(holds: HoldSet): Lock {

@@ -1,15 +1,15 @@
 import { keepAliveUntil } from '../../utils/clock.js';
 import { LockShutdownError } from '../errors/index.js';
-import { Backends } from './backend/backends.js';
+import type { Backends } from './backend/backends.js';
 import { GracePeriod, type Activity } from './calls/grace-period.js';
-import { Tasks } from './calls/tasks.js';
-import { Claims } from './claims.js';
+import type { Tasks } from './calls/tasks.js';
+import type { Claims } from './claims.js';
 import type { EngineContext } from './holding/engine-context.js';
 import type { Hold } from './holding/hold.js';
-import { KeyQueues } from './waiting/key-queues.js';
+import type { KeyQueues } from './waiting/key-queues.js';
 
 /** The end of an engine: the announcement, the grace period, and the closing of its stores. */
-export class Shutdown {
+export class EngineShutdown {
   readonly #announcement = new AbortController();
   #gracePeriod: GracePeriod | undefined;
   #isClosed = false;
