@@ -17,8 +17,8 @@ import { mysqlDdl } from '../sql-access/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
-import { CALL_SITE, serverTable, sqliteTable, type OnceTable } from './once-table.js';
 import { replay, writeResult, type OnceCall } from './once-result.js';
+import { CALL_SITE, serverTable, sqliteTable, type OnceTable } from './once-table.js';
 import { explainFullLockTable, explainTableError } from './transaction-errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction-options.js';
 

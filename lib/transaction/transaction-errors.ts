@@ -1,9 +1,9 @@
 import { Logger } from '@nestjs/common';
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { serverError, sqliteSays } from '../sql-access/library-errors.js';
 import type { SqlDialect } from '../sql-access/libraries/common/client.js';
 import { ONE_LOCK_ADVICE } from '../sql-access/libraries/sqlite.js';
+import { serverError, sqliteSays } from '../sql-access/library-errors.js';
 import { mysqlDdl } from '../sql-access/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql-access/tables/sqlite-ddl.js';

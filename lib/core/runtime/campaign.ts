@@ -1,8 +1,8 @@
 import { onAbort } from '../../utils/cancellation.js';
 import { EXCLUSIVE } from '../contract/index.js';
+import type { LockCall } from '../engine/calls/lock-request.js';
 import { tokenOf, type Lock } from '../engine/holding/lock.js';
 import type { LockEngine } from '../engine/lock-engine.js';
-import type { LockCall } from '../engine/calls/lock-request.js';
 import { LockLostError } from '../errors/index.js';
 import { checkKey } from '../keys/index.js';
 import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from '../options/index.js';

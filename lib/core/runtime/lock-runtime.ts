@@ -1,9 +1,9 @@
 import { EXCLUSIVE } from '../contract/index.js';
 import { requireSupport, type Backend } from '../engine/backend/backend.js';
+import type { BodyCall, LockCall } from '../engine/calls/lock-request.js';
 import type { Lock, LockBody } from '../engine/holding/lock.js';
 import { decodeHandle, detachedOwner } from '../engine/holding/transfer.js';
 import type { LockEngine } from '../engine/lock-engine.js';
-import type { BodyCall, LockCall } from '../engine/calls/lock-request.js';
 import { LockLostError, type LockContendedError } from '../errors/index.js';
 import { canonicalKey, checkKeys } from '../keys/index.js';
 import {

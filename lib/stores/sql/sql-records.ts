@@ -6,8 +6,8 @@ import { KeyListeners } from '../common/key-listeners.js';
 import { Lifecycle } from '../common/lifecycle.js';
 import { acquired, recordState, type LiveRecord } from '../common/records.js';
 import { trackingUnsent } from '../common/store-errors.js';
-import { SqlRunner } from './sql-runner.js';
 import type { SqlListener, SqlDatabase } from './sql-database.js';
+import { SqlRunner } from './sql-runner.js';
 import { parameters, type SqlResult, type Statement } from './statement.js';
 import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 

@@ -1,10 +1,10 @@
 import type { LockStore } from '../../core/contract/index.js';
 import type { Backend } from '../../core/engine/backend/backend.js';
+import type { BodyCall, LockRequest } from '../../core/engine/calls/lock-request.js';
 import { DEFAULT_HAND_OFF } from '../../core/engine/holding/hand-off.js';
 import type { Hold } from '../../core/engine/holding/hold.js';
 import type { Lock } from '../../core/engine/holding/lock.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
-import type { BodyCall, LockRequest } from '../../core/engine/calls/lock-request.js';
 import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
 
 /** Longer than any test. */

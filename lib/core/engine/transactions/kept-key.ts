@@ -2,8 +2,8 @@ import type { Clock, Timer } from '../../contract/index.js';
 import type { LockLostError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import type { CallerTransaction } from '../calls/caller.js';
-import type { Hold } from '../holding/hold.js';
 import { limitOf } from '../calls/lock-request.js';
+import type { Hold } from '../holding/hold.js';
 import type { KeyQueue } from '../waiting/key-queue.js';
 import type { Waiter } from '../waiting/waiter.js';
 

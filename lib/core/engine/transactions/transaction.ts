@@ -4,8 +4,8 @@ import { isThenable } from '../../../utils/thenable.js';
 import type { Clock } from '../../contract/index.js';
 import { LockLostError } from '../../errors/index.js';
 import type { CallerTransaction } from '../calls/caller.js';
-import type { Hold } from '../holding/hold.js';
 import { limitOf, type LockCall } from '../calls/lock-request.js';
+import type { Hold } from '../holding/hold.js';
 import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 
 const scopes = new AsyncContext<TransactionScope>();

@@ -13,9 +13,9 @@ import { detailOf, isUnsent } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import { ownerToken } from '../backend/owner-token.js';
 import { checkAcquired, checkedInspect } from '../backend/reply-validation.js';
+import type { LockRequest } from '../calls/lock-request.js';
 import type { EngineContext } from '../holding/engine-context.js';
 import { Lease } from '../holding/lease.js';
-import type { LockRequest } from '../calls/lock-request.js';
 
 const MIN_POLL_MS = 1;
 const POLL_BACKOFF = { initial: 50, max: 500 };

@@ -1,5 +1,5 @@
-import type { EngineContext } from '../holding/engine-context.js';
 import { limitOf } from '../calls/lock-request.js';
+import type { EngineContext } from '../holding/engine-context.js';
 import { KeyHistory } from './key-history.js';
 import type { LocalLeases } from './local-leases.js';
 import type { StoreRequests } from './store-requests.js';

@@ -1,5 +1,5 @@
-import type { HandOffLimits } from '../holding/hand-off.js';
 import { limitOf } from '../calls/lock-request.js';
+import type { HandOffLimits } from '../holding/hand-off.js';
 import type { Acquirer } from './acquirer.js';
 import type { LocalLeases } from './local-leases.js';
 import type { WaitList } from './wait-list.js';

@@ -1,6 +1,6 @@
 import { Fifo } from '../../../utils/fifo.js';
-import { canJoinGroup, type HandOffLimits } from '../holding/hand-off.js';
 import { limitOf } from '../calls/lock-request.js';
+import { canJoinGroup, type HandOffLimits } from '../holding/hand-off.js';
 import type { Waiter } from './waiter.js';
 
 /**

@@ -10,11 +10,11 @@ import {
 } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import type { Caller } from '../calls/caller.js';
-import type { EngineContext } from '../holding/engine-context.js';
 import type { Activity } from '../calls/grace-period.js';
+import { limitOf, type LockRequest } from '../calls/lock-request.js';
+import type { EngineContext } from '../holding/engine-context.js';
 import type { Hold } from '../holding/hold.js';
 import type { Lease } from '../holding/lease.js';
-import { limitOf, type LockRequest } from '../calls/lock-request.js';
 import { about, type LockEvents } from '../reporting/lock-events.js';
 import type { WaitTrace } from '../reporting/lock-telemetry.js';
 

@@ -26,9 +26,9 @@ import { RedisKeys } from './redis-keys.js';
 import { RedisLocks } from './redis-locks.js';
 import type { RedisSettings } from './redis-options.js';
 import { isGranted, lockBatch } from './redis-scripts.js';
-import { defaultTtlOf, isClustered, StoreConnections } from './store-connections.js';
 import { RedisWakeUps } from './redis-wake-ups.js';
 import { NO_CHANNEL, queueArgument } from './script-includes.js';
+import { defaultTtlOf, isClustered, StoreConnections } from './store-connections.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,

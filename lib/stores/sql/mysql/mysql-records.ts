@@ -4,8 +4,8 @@ import { DEFAULT_TABLES } from '../../../sql-access/table-names.js';
 import { acquired, EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement, type SqlResult } from '../statement.js';
-import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 import { mysqlDatabase } from './mysql-database.js';
+import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Omit<MysqlStoreOptions, 'pollInterval'>;

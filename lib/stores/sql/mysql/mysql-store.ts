@@ -1,8 +1,8 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
+import { mysqlDatabase } from './mysql-database.js';
 import { MysqlLocks } from './mysql-locks.js';
 import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
-import { mysqlDatabase } from './mysql-database.js';
 
 /**
  * Creates a lock store for MySQL 8.0 or later, or MariaDB 10.6 or later. A lock is a lease in a table, which expires by

@@ -4,8 +4,8 @@ import { DEFAULT_TABLES } from '../../../sql-access/table-names.js';
 import { EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
 import { statement } from '../statement.js';
-import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
 import { postgresDatabase } from './postgres-database.js';
+import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
 
 /** The options of {@link postgresRecords}. */
 export type PostgresRecordsOptions = Omit<PostgresStoreOptions, 'pollInterval' | 'keepAlive'>;

@@ -1,8 +1,8 @@
 import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
+import { postgresDatabase } from './postgres-database.js';
 import { PostgresLocks } from './postgres-locks.js';
 import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
-import { postgresDatabase } from './postgres-database.js';
 
 /**
  * Creates a lock store for PostgreSQL 12 or later. A lock is a lease in a table, which expires by the server's clock
