@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { describeError, explainOpenError } from '../../lib/cli/error-messages.js';
-import { errorOf, LockOptionsError, LockUnavailableError, OR_PASS_CLIENT } from '../../lib/core/errors/index.js';
+import { describeError, explainOpenError } from '../../../lib/cli/error-messages.js';
+import { errorOf, LockOptionsError, LockUnavailableError, OR_PASS_CLIENT } from '../../../lib/core/errors/index.js';
 
 const NO_CLIENT = 'This tool takes no client or pool. Use LockService or the inspector in the application.';
 const needsPool = () => errorOf(LockOptionsError, ['A mode is off. ', { kind: 'client', text: 'Pass a pool.' }]);
