@@ -52,6 +52,8 @@ export default defineConfig({
       provider: 'local',
       options: {
         miniSearch: {
+          // The list shows 16 results, which the many short sections of the API reference would otherwise fill.
+          searchOptions: { boostDocument: (id) => (id.includes('/api/') ? 0.5 : 1) },
           options: {
             // Chinese has no spaces between words.
             tokenize: (text) =>
