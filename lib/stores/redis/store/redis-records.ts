@@ -134,7 +134,7 @@ class RedisRecords implements RecordStore {
       this.#write(write, { signal, onSend }).catch((error: unknown) => {
         // A caller that times out early would otherwise hide the cause of an outage.
         const isDropped = signal?.aborted && error === signal.reason;
-        const outage = this.#lifecycle.current?.connections.connection.readiness.unavailability;
+        const outage = this.#lifecycle.current?.connections.requests.readiness.unavailability;
         throw isDropped ? (outage ?? new LockStoreError('the request had not been sent yet')) : error;
       }),
     );
@@ -204,10 +204,10 @@ class RedisRecords implements RecordStore {
       hasWritten: isAcquired,
     });
     await connections.requireSameDatabase(name);
-    await connections.connection.run(releaseScript, [name], [owner]);
-    await connections.connection.run(acquireScript, [name], args);
+    await connections.requests.run(releaseScript, [name], [owner]);
+    await connections.requests.run(acquireScript, [name], args);
     // An expiry of 0 deletes the record.
-    await connections.connection.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
+    await connections.requests.run(completeScript, [name], [owner, '0', '', '', '', 'null']);
   }
 
   #turnsOf(lane: Lane, key: string, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
@@ -226,8 +226,8 @@ class RedisRecords implements RecordStore {
   }
 
   async #run<T>(what: RedisScript<T>, key: string, args: string[]): Promise<T> {
-    const { connection } = this.#lifecycle.get().connections;
-    return (await connection.run(what, this.#keysOf(key), args)).reply;
+    const { requests } = this.#lifecycle.get().connections;
+    return (await requests.run(what, this.#keysOf(key), args)).reply;
   }
 }
 

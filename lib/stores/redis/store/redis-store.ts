@@ -159,19 +159,19 @@ class RedisResources implements ClientResources {
     settings: RedisSettings,
     private readonly keys: RedisKeys,
   ) {
-    const { connection, driver, subscriptions, replicas } = connections;
+    const { requests, driver, subscriptions, replicas } = connections;
     this.subscriptions = subscriptions;
     const decline = (lock: string, owner: string): void => {
       const key = keys.keyOf(lock);
       // If this fails, the reservation expires.
       if (key !== undefined) this.locks.decline(key, owner).catch(() => undefined);
     };
-    this.wakeUps = new RedisWakeUps(subscriptions, decline, (cause) => connection.readiness.recordError(cause));
+    this.wakeUps = new RedisWakeUps(subscriptions, decline, (cause) => requests.readiness.recordError(cause));
     const queueTtl = QUEUE_TTL_IN_POLLS * settings.pollInterval;
     const queue = { queueTtl, reservationTtl: settings.reservationTtl, clustered: driver.clustered, wake: keys.wake };
     this.#notified = queueArgument({ ...queue, channelId: this.wakeUps.channelId });
     const polling = queueArgument({ ...queue, channelId: NO_CHANNEL });
-    this.locks = new RedisLocks(connection, keys, () => (subscriptions.isLive ? this.#notified : polling), replicas);
+    this.locks = new RedisLocks(requests, keys, () => (subscriptions.isLive ? this.#notified : polling), replicas);
   }
 
   get description(): string {
@@ -200,7 +200,7 @@ class RedisResources implements ClientResources {
 
   async #probe(): Promise<void> {
     const { keys, connections } = this;
-    const notifiedLocks = new RedisLocks(connections.connection, keys, () => this.#notified);
+    const notifiedLocks = new RedisLocks(connections.requests, keys, () => this.#notified);
     await probe(this.locks, notifiedLocks, (key) => connections.requireSameDatabase(keys.lock(key)));
     this.warnings = await connections.check();
   }

@@ -58,13 +58,13 @@ export class StoreConnections {
 
   private constructor(
     readonly driver: RedisDriver,
-    readonly connection: RedisConnection,
+    readonly requests: RedisConnection,
     private readonly settings: RedisSettings,
     private readonly profile: StoreProfile,
   ) {
     const { commandTimeout: timeout, pollInterval } = settings;
-    this.replicas = replicasOf(connection, settings, profile);
-    this.subscriptions = new Subscriptions(connection, {
+    this.replicas = replicasOf(requests, settings, profile);
+    this.subscriptions = new Subscriptions(requests, {
       timeout,
       pollInterval,
       key: profile.nameOf('probe'),
@@ -105,7 +105,7 @@ export class StoreConnections {
   }
 
   detectHashSlots(): Promise<void> {
-    return detectHashSlots(this.driver, (keys) => this.connection.run(slotsScript, keys.map(this.profile.nameOf), []), {
+    return detectHashSlots(this.driver, (keys) => this.requests.run(slotsScript, keys.map(this.profile.nameOf), []), {
       kind: 'client',
       text: 'Pass a Cluster of ioredis or iovalkey, or the result of createCluster() of node-redis, as the client.',
     });
@@ -114,7 +114,7 @@ export class StoreConnections {
   /** @param name a probe key that the store has just written */
   requireSameDatabase(name: string): Promise<void> {
     const { source, connectTimeout } = this.settings;
-    return requireSameDatabase(source, this.connection, name, connectTimeout);
+    return requireSameDatabase(source, this.requests, name, connectTimeout);
   }
 
   /**
@@ -137,7 +137,7 @@ export class StoreConnections {
       // A cluster serves its other slots while a primary is down.
       ...[...others.values()].map((name) => this.#examine(name).catch((): Findings => ({ risks: [], incidents: [] }))),
     ]);
-    await this.connection.requirePrimary(probe);
+    await this.requests.requirePrimary(probe);
     const risks = findings.flatMap((each) => each.risks);
     const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
     const warnings = checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords');
@@ -150,7 +150,7 @@ export class StoreConnections {
     const { keeps } = this.profile;
     const address = this.driver.nodeAddress?.(name) ?? this.driver.address;
     const sections = keeps === 'records' ? ['memory', 'replication', 'persistence'] : ['memory'];
-    const info = (await Promise.all(sections.map((each) => readInfo(this.connection, name, each)))).join('\n');
+    const info = (await Promise.all(sections.map((each) => readInfo(this.requests, name, each)))).join('\n');
     const risks = evictionRisks(info, address, keeps);
     const isOnlyCopy = infoField(info, 'aof_enabled') === '0' && infoField(info, 'connected_slaves') === '0';
     if (keeps === 'locks' || !isOnlyCopy) return { risks, incidents: [] };
@@ -164,7 +164,7 @@ export class StoreConnections {
 
   async close(): Promise<void> {
     this.subscriptions.destroy();
-    this.connection.close(closedError('redis'));
+    this.requests.close(closedError('redis'));
     await closeDriver(this.driver, this.settings.commandTimeout);
   }
 }
