@@ -367,17 +367,13 @@ export class IdempotencyRuntime {
     const abandon = async (key: string, owner: string): Promise<void> => {
       await records.release(key, owner);
     };
-    const cleanable = this.cleanables.get(records) ?? { store: { abandon, guarantees: { expiry: 'lease' } } };
-    this.cleanables.set(records, cleanable);
-    return cleanable;
+    return this.cleanables.getOrInsert(records, { store: { abandon, guarantees: { expiry: 'lease' } } });
   }
 
   private queueFor(backend: NamedStore<RecordStore>, key: string): CallQueue {
     const id = JSON.stringify([backend.name, key]);
     const onEmpty = (): void => void this.queues.delete(id);
-    const queue = this.queues.get(id) ?? new CallQueue(this.queueContext, backend, key, onEmpty);
-    this.queues.set(id, queue);
-    return queue;
+    return this.queues.getOrInsertComputed(id, () => new CallQueue(this.queueContext, backend, key, onEmpty));
   }
 }
 

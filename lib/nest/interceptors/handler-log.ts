@@ -60,9 +60,7 @@ const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>()
  *   of a process do not silence each other
  */
 function throttledWarningOf(source: object): ReturnType<typeof throttledLog> {
-  const warn = throttledWarnings.get(source) ?? throttledLog((line) => logger.warn(printable(line)));
-  throttledWarnings.set(source, warn);
-  return warn;
+  return throttledWarnings.getOrInsertComputed(source, () => throttledLog((line) => logger.warn(printable(line))));
 }
 
 const loggedRefusals = new WeakMap<object, Set<string>>();
@@ -75,9 +73,9 @@ const loggedRefusals = new WeakMap<object, Set<string>>();
  */
 export function logRefusal(application: object, callSite: string, refusal: HttpException): void {
   const line = `${callSite} refused a request with status ${refusal.getStatus()}`;
-  const logged = loggedRefusals.get(application) ?? new Set();
+  const logged = loggedRefusals.getOrInsert(application, new Set());
   if (logged.has(line)) return;
-  loggedRefusals.set(application, logged.add(line));
+  logged.add(line);
   const reason = detailOf(refusal.cause).replace(`${callSite}: `, '');
   logger.warn(printable(`${line}, which is logged only once: ${reason}`));
 }
