@@ -5,7 +5,7 @@ import { section } from '../utils/pages.js';
 import { sizeOf } from '../utils/plain-data.js';
 import { printable } from '../utils/printable.js';
 import type { IdempotentCall } from './idempotent-call.js';
-import { differenceOf } from './origin.js';
+import { differenceOf } from './identity/origin.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
 import type { RecordCodec, SealedOutcome } from './record-codec.js';
 

@@ -20,7 +20,7 @@ import {
 } from '../core/options/index.js';
 import { checkCodec, DEFAULT_MAX_SIZE, type ResultCodec } from '../core/result-codec.js';
 import { show } from '../utils/show.js';
-import { SCOPE_EXAMPLE, type IdempotencyScope } from './caller.js';
+import { SCOPE_EXAMPLE, type IdempotencyScope } from './identity/scope.js';
 
 /** The outcome of a run, as passed to `storeIf`. */
 export interface IdempotencyOutcome {

@@ -47,12 +47,12 @@ import {
   type IdempotencySettings,
 } from './idempotency-options.js';
 import type { IdempotentCall } from './idempotent-call.js';
-import { OperationNames } from './operation.js';
+import { OperationNames } from './identity/operation.js';
+import { recordKeyOf } from './identity/record-key.js';
 import { outageReporter } from './outage-reporter.js';
 import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
 import { RecordBackend } from './record-backend.js';
 import { RecordCodec } from './record-codec.js';
-import { recordKeyOf } from './record-key.js';
 import { RecordLease } from './record-lease.js';
 import { RunningCalls } from './running-calls.js';
 

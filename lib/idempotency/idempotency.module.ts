@@ -9,11 +9,11 @@ import {
 } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { optionError } from '../core/options/index.js';
-import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
-import { requireSharedStores } from '../nest/discovery/shared-stores.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
+import { requireSharedStores } from '../nest/discovery/shared-stores.js';
 import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
+import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
 import {
   isClsTransactional,
@@ -26,7 +26,6 @@ import {
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
 import { LockTransactionsModule } from '../nest/transactions/transactions.module.js';
-import { scopeOf } from './header-key.js';
 import {
   DEFAULT_STORE,
   readModuleOptions,
@@ -36,7 +35,8 @@ import {
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
-import { contextInServiceError, refuseUnscopedHeader } from './operation.js';
+import { scopeOf } from './identity/header-key.js';
+import { contextInServiceError, refuseUnscopedHeader } from './identity/operation.js';
 import { refuseUncoveredRoutes } from './write-routes.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

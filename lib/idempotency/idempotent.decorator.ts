@@ -10,16 +10,16 @@ import { addRecordLease, locksOf } from '../nest/lock-metadata.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
 import { injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show, showKey } from '../utils/show.js';
-import { SCOPE_RULE, type IdempotencyScope } from './caller.js';
-import type { HeaderKey } from './header-key.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { idempotentMethodOf, markIdempotent, wrap } from './idempotent-method.js';
-import { incomingReader } from './incoming.js';
-import { byArguments, byHeader, type Identify } from './key-strategies.js';
-import type { KeyFunction } from './key-values.js';
+import type { HeaderKey } from './identity/header-key.js';
+import { incomingReader } from './identity/incoming.js';
+import { byArguments, byHeader, type Identify } from './identity/key-strategies.js';
+import type { KeyFunction } from './identity/key-values.js';
+import type { HttpRequest } from './identity/request-content.js';
+import { SCOPE_RULE, type IdempotencyScope } from './identity/scope.js';
 import { describeHeader } from './open-api.js';
-import type { HttpRequest } from './request-content.js';
 import { coverController, isWriteMethod, optOut } from './write-routes.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {

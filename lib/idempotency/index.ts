@@ -11,8 +11,8 @@ export {
   IdempotencyNotReplayableError,
 } from '../core/errors/index.js';
 export type { ResultCodec } from '../core/result-codec.js';
-export type { IdempotencyScope } from './caller.js';
-export { header, type HeaderKey, type HeaderKeyOptions } from './header-key.js';
+export type { IdempotencyScope } from './identity/scope.js';
+export { header, type HeaderKey, type HeaderKeyOptions } from './identity/header-key.js';
 export { IdempotentReplay } from './route-handler.js';
 export { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule } from './idempotency.module.js';
 export type {

@@ -3,8 +3,8 @@ import { canonicalKey, checkKey, checkText, mapIds } from '../core/keys/index.js
 import { optionError } from '../core/options/index.js';
 import { parseJson } from '../utils/parse-json.js';
 import { show } from '../utils/show.js';
-import { keyIn } from './header-value.js';
-import { HEADER_OPERATION, headerKeyOf } from './record-key.js';
+import { keyIn } from './identity/header-value.js';
+import { HEADER_OPERATION, headerKeyOf } from './identity/record-key.js';
 
 /** What a user calls the operation of `run()`, which has no name. */
 const RUN_OPERATION = 'run()';

@@ -1,9 +1,9 @@
 // Who has sent a request: what the application says, or else what its authentication has left on the request.
-import { LockKeyError } from '../core/errors/index.js';
-import { checkLength, refuseUnsafeInteger } from '../core/keys/index.js';
-import { isObject, rules } from '../core/options/index.js';
-import { unwrapBsonId } from '../utils/bson-id.js';
-import { show } from '../utils/show.js';
+import { LockKeyError } from '../../core/errors/index.js';
+import { checkLength, refuseUnsafeInteger } from '../../core/keys/index.js';
+import { isObject, rules } from '../../core/options/index.js';
+import { unwrapBsonId } from '../../utils/bson-id.js';
+import { show } from '../../utils/show.js';
 import type { HttpRequest } from './request-content.js';
 
 /**

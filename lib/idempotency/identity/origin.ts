@@ -1,9 +1,12 @@
 // A key such as 'refund:<orderId>' does not say who has sent a request, or what else it asks for. Its origin does.
-import { fingerprintOf } from '../core/fingerprint.js';
-import { canonicalKey } from '../core/keys/index.js';
-import { property } from '../core/keys/parameters.js';
-import { isObject } from '../core/options/index.js';
-import { hostParameters } from '../nest/nest-internals.js';
+import { fingerprintOf } from '../../core/fingerprint.js';
+import { canonicalKey } from '../../core/keys/index.js';
+import { property } from '../../core/keys/parameters.js';
+import { isObject } from '../../core/options/index.js';
+import { hostParameters } from '../../nest/nest-internals.js';
+import type { Incoming } from './incoming.js';
+import { isFromClient, type KeyValue } from './key-values.js';
+import { uploadsOf, type HttpRequest } from './request-content.js';
 import {
   checkScope,
   credentialsOf,
@@ -12,10 +15,7 @@ import {
   visibleCaller,
   type IdempotencyScope,
   type VisibleCaller,
-} from './caller.js';
-import type { Incoming } from './incoming.js';
-import { isFromClient, type KeyValue } from './key-values.js';
-import { uploadsOf, type HttpRequest } from './request-content.js';
+} from './scope.js';
 
 /**
  * The digests of the parts of a request, by name. A repeat receives the outcome of the first request only if they agree

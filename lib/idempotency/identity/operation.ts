@@ -1,10 +1,10 @@
 // Keeps the records of two methods apart, and those of two clients.
-import { NameTemplate, type MethodInfo } from '../core/keys/index.js';
-import { optionError } from '../core/options/index.js';
-import type { RouteParameters } from '../nest/nest-internals.js';
-import { show, showKey } from '../utils/show.js';
-import { SCOPE_EXAMPLE } from './caller.js';
+import { NameTemplate, type MethodInfo } from '../../core/keys/index.js';
+import { optionError } from '../../core/options/index.js';
+import type { RouteParameters } from '../../nest/nest-internals.js';
+import { show, showKey } from '../../utils/show.js';
 import { isFromClient, valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
+import { SCOPE_EXAMPLE } from './scope.js';
 
 /** What keeps the records of a method apart from those of others. */
 export interface Operation {

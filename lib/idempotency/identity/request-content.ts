@@ -3,8 +3,8 @@ import type { ExecutionContext } from '@nestjs/common';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
-import { isObject, optionError } from '../core/options/index.js';
-import { show } from '../utils/show.js';
+import { isObject, optionError } from '../../core/options/index.js';
+import { show } from '../../utils/show.js';
 
 interface NodeRequest extends Readable {
   readonly complete: boolean;

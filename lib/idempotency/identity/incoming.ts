@@ -1,14 +1,14 @@
 // The request of an idempotent handler, in one form for all transports.
 import type { ExecutionContext } from '@nestjs/common';
-import { property } from '../core/keys/parameters.js';
-import { requestObjectOf } from '../nest/interceptors/transports.js';
+import { property } from '../../core/keys/parameters.js';
+import { requestObjectOf } from '../../nest/interceptors/transports.js';
 import {
   isEventHandler,
   messageParameters,
   routeParameters,
   transportsOf,
   type RouteParameters,
-} from '../nest/nest-internals.js';
+} from '../../nest/nest-internals.js';
 
 type Transport = 'http' | 'graphql' | 'ws' | 'rpc';
 

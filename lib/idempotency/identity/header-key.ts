@@ -1,14 +1,14 @@
 import { BadRequestException, type ExecutionContext } from '@nestjs/common';
-import { fingerprintOf } from '../core/fingerprint.js';
-import { canonicalKey, checkLength, mapIds } from '../core/keys/index.js';
-import { optionError, readOptions, rules, type RulesFor } from '../core/options/index.js';
-import { hostParameters, routeConstraints } from '../nest/nest-internals.js';
-import { show } from '../utils/show.js';
-import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './caller.js';
+import { fingerprintOf } from '../../core/fingerprint.js';
+import { canonicalKey, checkLength, mapIds } from '../../core/keys/index.js';
+import { optionError, readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { hostParameters, routeConstraints } from '../../nest/nest-internals.js';
+import { show } from '../../utils/show.js';
+import type { CallIdentity } from '../idempotent-call.js';
 import { fitsVerbatim, keyIn } from './header-value.js';
-import type { CallIdentity } from './idempotent-call.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';
+import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './scope.js';
 
 export interface HeaderKeyOptions {
   /**

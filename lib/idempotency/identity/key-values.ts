@@ -1,8 +1,8 @@
 // Finds out, from its source, which parts of a request a key reads.
-import type { MethodInfo } from '../core/keys/index.js';
-import { parameterPaths, referencesOf } from '../core/keys/parameters.js';
-import { parseTemplate } from '../core/keys/template.js';
-import type { RouteParameters } from '../nest/nest-internals.js';
+import type { MethodInfo } from '../../core/keys/index.js';
+import { parameterPaths, referencesOf } from '../../core/keys/parameters.js';
+import { parseTemplate } from '../../core/keys/template.js';
+import type { RouteParameters } from '../../nest/nest-internals.js';
 
 export type KeyFunction = (...args: never[]) => string;
 

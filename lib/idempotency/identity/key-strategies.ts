@@ -1,23 +1,23 @@
 // Derives the identity of a decorated method's call, from its arguments or from a header.
 import { UnsupportedMediaTypeException, type ExecutionContext, type HttpException } from '@nestjs/common';
-import { isLockError, LockErrorCode, LockKeyError } from '../core/errors/index.js';
-import { fingerprintOf } from '../core/fingerprint.js';
-import { keyResolver, type MethodInfo } from '../core/keys/index.js';
-import { optionError } from '../core/options/index.js';
-import { currentRequestObject } from '../nest/interceptors/current-request.js';
-import { badRequestFor } from '../nest/interceptors/handler-errors.js';
-import { logRefusal } from '../nest/interceptors/handler-log.js';
-import type { RouteParameters } from '../nest/nest-internals.js';
-import type { IdempotencyScope } from './caller.js';
+import { isLockError, LockErrorCode, LockKeyError } from '../../core/errors/index.js';
+import { fingerprintOf } from '../../core/fingerprint.js';
+import { keyResolver, type MethodInfo } from '../../core/keys/index.js';
+import { optionError } from '../../core/options/index.js';
+import { currentRequestObject } from '../../nest/interceptors/current-request.js';
+import { badRequestFor } from '../../nest/interceptors/handler-errors.js';
+import { logRefusal } from '../../nest/interceptors/handler-log.js';
+import type { RouteParameters } from '../../nest/nest-internals.js';
+import type { IdempotencyRuntime } from '../idempotency-runtime.js';
+import type { CallIdentity } from '../idempotent-call.js';
 import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';
-import type { IdempotencyRuntime } from './idempotency-runtime.js';
-import type { CallIdentity } from './idempotent-call.js';
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import { nameAdvice, operationName, refuseConstantKey, refuseUnscopedHeader, type Operation } from './operation.js';
 import { headerOrigin, requestOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
+import type { IdempotencyScope } from './scope.js';
 
 interface MethodCall {
   readonly self: unknown;
