@@ -32,11 +32,11 @@ import {
   type IdempotencyModuleAsyncOptions,
   type IdempotencyModuleOptions,
 } from './idempotency-options.js';
-import { IdempotencyRuntime, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
 import { scopeOf } from './identity/header-key.js';
 import { contextInServiceError, refuseUnscopedHeader } from './identity/operation.js';
+import { IdempotencyRuntime, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
 import { refuseUncoveredRoutes } from './write-routes.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.

@@ -1,14 +1,14 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { IdempotencyEventListener, IdempotencyEventName } from '../core/engine/reporting/idempotency-events.js';
+import { fingerprintOf } from '../core/fingerprint.js';
 import { checkKey } from '../core/keys/index.js';
 import { optionsAndBody, readOptions, rules, type RulesFor } from '../core/options/index.js';
 import { keepEmitted } from '../nest/decorators/emit-result.js';
 import { refuseManualStream } from '../nest/decorators/promised-stream.js';
-import { fingerprintOf } from '../core/fingerprint.js';
 import { DEFAULT_STORE, readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
-import { IdempotencyRuntime } from './idempotency-runtime.js';
-import { checkResult, execute, type Execution } from './outcome.js';
-import { RecordLookup, type IdempotencyRecord, type IdempotencyRecordOptions } from './record-lookup.js';
+import { IdempotencyRuntime } from './records/idempotency-runtime.js';
+import { checkResult, execute, type Execution } from './records/outcome.js';
+import { RecordLookup, type IdempotencyRecord, type IdempotencyRecordOptions } from './records/record-lookup.js';
 
 const RECORD_RULES = {
   operation: rules.optional(rules.text("an operation, such as 'refund:*' or 'POST /orders'", /./s)),

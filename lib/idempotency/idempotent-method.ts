@@ -14,13 +14,13 @@ import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
 import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-ref.js';
 import type { HttpResponse } from './http-internals.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
-import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './idempotency-runtime.js';
-import type { CallIdentity, IdempotentCall, LeaseState } from './idempotent-call.js';
 import type { HeaderKey } from './identity/header-key.js';
 import type { ReadIncoming } from './identity/incoming.js';
 import type { Identify } from './identity/key-strategies.js';
 import { contextInServiceError, type Operation } from './identity/operation.js';
-import { checkResult, execute, type Execution } from './outcome.js';
+import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
+import type { CallIdentity, IdempotentCall, LeaseState } from './records/idempotent-call.js';
+import { checkResult, execute, type Execution } from './records/outcome.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 /** One use of `@Idempotent()`. */

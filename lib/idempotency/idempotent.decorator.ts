@@ -11,7 +11,6 @@ import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../n
 import { injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show, showKey } from '../utils/show.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
-import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './idempotency-runtime.js';
 import { idempotentMethodOf, markIdempotent, wrap } from './idempotent-method.js';
 import type { HeaderKey } from './identity/header-key.js';
 import { incomingReader } from './identity/incoming.js';
@@ -20,6 +19,7 @@ import type { KeyFunction } from './identity/key-values.js';
 import type { HttpRequest } from './identity/request-content.js';
 import { SCOPE_RULE, type IdempotencyScope } from './identity/scope.js';
 import { describeHeader } from './open-api.js';
+import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
 import { coverController, isWriteMethod, optOut } from './write-routes.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {

@@ -22,6 +22,6 @@ export type {
   IdempotencyOptions,
   IdempotencyOutcome,
 } from './idempotency-options.js';
-export type { IdempotencyRecord, IdempotencyRecordOptions } from './record-lookup.js';
+export type { IdempotencyRecord, IdempotencyRecordOptions } from './records/record-lookup.js';
 export { IdempotencyService } from './idempotency.service.js';
 export { Idempotent, type IdempotentOptions } from './idempotent.decorator.js';

@@ -7,11 +7,11 @@ import { hasSentError, watchRequestBody } from '../nest/interceptors/transports.
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
 import { WakeSignal } from '../utils/wake-signal.js';
-import type { Acquisition } from './acquisition.js';
-import type { Cancellation } from './call-queue.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
-import type { IdempotencyRuntime } from './idempotency-runtime.js';
-import type { IdempotentCall } from './idempotent-call.js';
+import type { Acquisition } from './records/acquisition.js';
+import type { Cancellation } from './records/call-queue.js';
+import type { IdempotencyRuntime } from './records/idempotency-runtime.js';
+import type { IdempotentCall } from './records/idempotent-call.js';
 import {
   execute,
   notReplayable,
@@ -20,7 +20,7 @@ import {
   type Execution,
   type NotReplayable,
   type StoredResponse,
-} from './outcome.js';
+} from './records/outcome.js';
 
 /** The time that interceptors and filters get to produce a response for a client that has disconnected. */
 const DISCONNECT_GRACE_MS = 2_000;

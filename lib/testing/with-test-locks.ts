@@ -1,8 +1,12 @@
 import { LockOptionsError } from '../core/errors/index.js';
 import { Job } from '../core/jobs/job.js';
 import { readModuleOptions } from '../idempotency/idempotency-options.js';
-import { IDEMPOTENCY_RUNTIME, IdempotencyRuntime, IdempotencyRuntimeRef } from '../idempotency/idempotency-runtime.js';
 import { idempotentMethodIn } from '../idempotency/idempotent-method.js';
+import {
+  IDEMPOTENCY_RUNTIME,
+  IdempotencyRuntime,
+  IdempotencyRuntimeRef,
+} from '../idempotency/records/idempotency-runtime.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/lock-metadata.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';

@@ -8,8 +8,8 @@ import { currentRequestObject } from '../../nest/interceptors/current-request.js
 import { badRequestFor } from '../../nest/interceptors/handler-errors.js';
 import { logRefusal } from '../../nest/interceptors/handler-log.js';
 import type { RouteParameters } from '../../nest/nest-internals.js';
-import type { IdempotencyRuntime } from '../idempotency-runtime.js';
-import type { CallIdentity } from '../idempotent-call.js';
+import type { IdempotencyRuntime } from '../records/idempotency-runtime.js';
+import type { CallIdentity } from '../records/idempotent-call.js';
 import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';

@@ -6,7 +6,7 @@ import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/backend/o
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { IdempotencyNotReplayableError } from '../../core/errors/index.js';
 import { MAX_KEY_LENGTH } from '../../core/keys/index.js';
-import { outageReporter, type ReportOutage } from '../../idempotency/outage-reporter.js';
+import { outageReporter, type ReportOutage } from '../../idempotency/records/outage-reporter.js';
 import { startupLog } from '../../nest/event-reporting.js';
 import { unknownFormat } from '../../utils/serialization/deserialize.js';
 

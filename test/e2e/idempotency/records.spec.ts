@@ -12,7 +12,7 @@ import {
   type IdempotencyModuleOptions,
   type RecordStore,
 } from '../../../lib/idempotency/index.js';
-import { RecordCodec } from '../../../lib/idempotency/record-codec.js';
+import { RecordCodec } from '../../../lib/idempotency/records/record-codec.js';
 import { LockKeyError, LockOptionsError, LockUnavailableError } from '../../../lib/index.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { testIdempotency } from '../../../lib/testing/index.js';

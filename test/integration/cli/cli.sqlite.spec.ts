@@ -7,7 +7,7 @@ import { modeOf, type LockStore } from '../../../lib/core/contract/index.js';
 import { ownerToken } from '../../../lib/core/engine/backend/owner-token.js';
 import { cursorKey, encodeCursor, runKey, type Cursor } from '../../../lib/core/jobs/cursor.js';
 import { claimKey, startupTick, tickAt } from '../../../lib/core/jobs/tick.js';
-import { RecordCodec } from '../../../lib/idempotency/record-codec.js';
+import { RecordCodec } from '../../../lib/idempotency/records/record-codec.js';
 import { createLockService } from '../../../lib/lock-standalone.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { compiled } from '../../support/compiled.js';

@@ -7,7 +7,7 @@ import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
-} from '../../../lib/idempotency/idempotency-runtime.js';
+} from '../../../lib/idempotency/records/idempotency-runtime.js';
 import { IdempotencyService } from '../../../lib/idempotency/idempotency.service.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';

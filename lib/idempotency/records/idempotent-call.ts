@@ -1,6 +1,6 @@
+import type { IdempotencyOptions } from '../idempotency-options.js';
+import type { Origin } from '../identity/origin.js';
 import type { Call, Cancellation } from './call-queue.js';
-import type { IdempotencyOptions } from './idempotency-options.js';
-import type { Origin } from './identity/origin.js';
 import type { Execution } from './outcome.js';
 
 /** What makes two calls the same. */

@@ -1,7 +1,7 @@
 import type { LoggerService } from '@nestjs/common';
-import type { RecordStore } from '../core/contract/index.js';
-import { detailOf, isRetryable, LockUnavailableError } from '../core/errors/index.js';
-import { throttledLog } from '../utils/throttled-log.js';
+import type { RecordStore } from '../../core/contract/index.js';
+import { detailOf, isRetryable, LockUnavailableError } from '../../core/errors/index.js';
+import { throttledLog } from '../../utils/throttled-log.js';
 
 /** Logs that a record store has failed a call, and returns the error for the caller. */
 export type ReportOutage = (records: RecordStore, key: string, cause: unknown) => LockUnavailableError;

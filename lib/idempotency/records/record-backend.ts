@@ -1,7 +1,7 @@
 import { Logger } from '@nestjs/common';
-import type { RecordStore } from '../core/contract/index.js';
-import { describeStore, NamedStore } from '../core/engine/backend/named-store.js';
-import { printable } from '../utils/printable.js';
+import type { RecordStore } from '../../core/contract/index.js';
+import { describeStore, NamedStore } from '../../core/engine/backend/named-store.js';
+import { printable } from '../../utils/printable.js';
 import { RecordWrites } from './record-lease.js';
 
 /** A record store of the module. Logs where its records are, so that two instances can be compared. */

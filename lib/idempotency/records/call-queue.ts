@@ -1,8 +1,8 @@
-import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../core/contract/index.js';
-import { afterStall, MAX_SILENCE_MS } from '../core/deadline.js';
-import type { NamedStore } from '../core/engine/backend/named-store.js';
-import type { Activity } from '../core/engine/calls/grace-period.js';
-import { RETRY_BACKOFF } from '../core/engine/waiting/acquirer.js';
+import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../../core/contract/index.js';
+import { afterStall, MAX_SILENCE_MS } from '../../core/deadline.js';
+import type { NamedStore } from '../../core/engine/backend/named-store.js';
+import type { Activity } from '../../core/engine/calls/grace-period.js';
+import { RETRY_BACKOFF } from '../../core/engine/waiting/acquirer.js';
 import {
   IdempotencyConflictError,
   IdempotencyMismatchError,
@@ -10,11 +10,11 @@ import {
   isUnsent,
   LockShutdownError,
   LockStoreError,
-} from '../core/errors/index.js';
-import { backoff, jitter } from '../utils/backoff.js';
-import { attachClient } from '../utils/throttle.js';
-import type { WaitGroup } from '../utils/wait-group.js';
-import { WakeSignal } from '../utils/wake-signal.js';
+} from '../../core/errors/index.js';
+import { backoff, jitter } from '../../utils/backoff.js';
+import { attachClient } from '../../utils/throttle.js';
+import type { WaitGroup } from '../../utils/wait-group.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
 import type { ReportOutage } from './outage-reporter.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };

@@ -1,11 +1,11 @@
 import type { Logger } from '@nestjs/common';
-import { IdempotencyMismatchError } from '../core/errors/index.js';
-import { checkSize } from '../core/result-codec.js';
-import { section } from '../utils/pages.js';
-import { sizeOf } from '../utils/plain-data.js';
-import { printable } from '../utils/printable.js';
+import { IdempotencyMismatchError } from '../../core/errors/index.js';
+import { checkSize } from '../../core/result-codec.js';
+import { section } from '../../utils/pages.js';
+import { sizeOf } from '../../utils/plain-data.js';
+import { printable } from '../../utils/printable.js';
+import { differenceOf } from '../identity/origin.js';
 import type { IdempotentCall } from './idempotent-call.js';
-import { differenceOf } from './identity/origin.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
 import type { RecordCodec, SealedOutcome } from './record-codec.js';
 

@@ -1,11 +1,11 @@
-import type { Clock, RecordStore, Timer } from '../core/contract/index.js';
-import type { Activity } from '../core/engine/calls/grace-period.js';
-import type { DuplicateReason } from '../core/engine/reporting/idempotency-events.js';
-import { detailOf } from '../core/errors/index.js';
-import { backoff } from '../utils/backoff.js';
-import { sleep } from '../utils/clock.js';
-import { printable } from '../utils/printable.js';
-import { Throttle } from '../utils/throttle.js';
+import type { Clock, RecordStore, Timer } from '../../core/contract/index.js';
+import type { Activity } from '../../core/engine/calls/grace-period.js';
+import type { DuplicateReason } from '../../core/engine/reporting/idempotency-events.js';
+import { detailOf } from '../../core/errors/index.js';
+import { backoff } from '../../utils/backoff.js';
+import { sleep } from '../../utils/clock.js';
+import { printable } from '../../utils/printable.js';
+import { Throttle } from '../../utils/throttle.js';
 import type { Call } from './call-queue.js';
 import type { SealedOutcome } from './record-codec.js';
 

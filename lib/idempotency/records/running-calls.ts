@@ -1,6 +1,6 @@
-import { optionError } from '../core/options/index.js';
-import { AsyncContext } from '../utils/async-context.js';
-import { show } from '../utils/show.js';
+import { optionError } from '../../core/options/index.js';
+import { AsyncContext } from '../../utils/async-context.js';
+import { show } from '../../utils/show.js';
 
 interface RunningCall {
   /** The store and the key of its record. */

@@ -1,10 +1,10 @@
 // Derives the keys under which a record may be stored from the key that a user knows, because stores cannot search.
-import { canonicalKey, checkKey, checkText, mapIds } from '../core/keys/index.js';
-import { optionError } from '../core/options/index.js';
-import { parseJson } from '../utils/parse-json.js';
-import { show } from '../utils/show.js';
-import { keyIn } from './identity/header-value.js';
-import { HEADER_OPERATION, headerKeyOf } from './identity/record-key.js';
+import { canonicalKey, checkKey, checkText, mapIds } from '../../core/keys/index.js';
+import { optionError } from '../../core/options/index.js';
+import { parseJson } from '../../utils/parse-json.js';
+import { show } from '../../utils/show.js';
+import { keyIn } from '../identity/header-value.js';
+import { HEADER_OPERATION, headerKeyOf } from '../identity/record-key.js';
 
 /** What a user calls the operation of `run()`, which has no name. */
 const RUN_OPERATION = 'run()';

@@ -1,8 +1,8 @@
 import type { Logger } from '@nestjs/common';
-import { printable } from '../utils/printable.js';
-import { isThenable } from '../utils/thenable.js';
+import { printable } from '../../utils/printable.js';
+import { isThenable } from '../../utils/thenable.js';
+import type { IdempotencyOutcome } from '../idempotency-options.js';
 import type { CallRecord } from './call-record.js';
-import type { IdempotencyOutcome } from './idempotency-options.js';
 import { notReplayable, type Execution, type StoredOutcome } from './outcome.js';
 import type { SealedOutcome } from './record-codec.js';
 import type { RecordLease } from './record-lease.js';

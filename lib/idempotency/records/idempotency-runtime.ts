@@ -1,43 +1,40 @@
 import { Logger } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
-import type { RecordStore } from '../core/contract/index.js';
-import { within } from '../core/deadline.js';
-import { Cleaner, type Cleanable } from '../core/engine/backend/cleaner.js';
-import { NamedStore } from '../core/engine/backend/named-store.js';
-import { openStores } from '../core/engine/backend/open-stores.js';
-import { ownerToken } from '../core/engine/backend/owner-token.js';
-import { GracePeriod, type Activity } from '../core/engine/calls/grace-period.js';
-import { EventHub } from '../core/engine/reporting/event-hub.js';
+import type { RecordStore } from '../../core/contract/index.js';
+import { within } from '../../core/deadline.js';
+import { Cleaner, type Cleanable } from '../../core/engine/backend/cleaner.js';
+import { NamedStore } from '../../core/engine/backend/named-store.js';
+import { openStores } from '../../core/engine/backend/open-stores.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
+import { GracePeriod, type Activity } from '../../core/engine/calls/grace-period.js';
+import { EventHub } from '../../core/engine/reporting/event-hub.js';
 import {
   IDEMPOTENCY_EVENT_NAMES,
   type DuplicateReason,
   type IdempotencyEvents,
   type IdempotencyEventSubject,
   type OutcomeEventName,
-} from '../core/engine/reporting/idempotency-events.js';
+} from '../../core/engine/reporting/idempotency-events.js';
 import {
   detailOf,
   IdempotencyConflictError,
   IdempotencyMismatchError,
   LockShutdownError,
-} from '../core/errors/index.js';
-import { canonicalKey } from '../core/keys/index.js';
-import { optionError } from '../core/options/index.js';
-import { logListenerErrors, publishEvents, startupLog } from '../nest/event-reporting.js';
-import { RequestAbandoned } from '../nest/interceptors/current-request.js';
-import type { Deliver } from '../nest/interceptors/lock-scope.js';
-import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../nest/runtime-ref.js';
-import { checkRecord } from '../nest/transactions/unsafe-calls.js';
-import { attempt } from '../utils/attempt.js';
-import { onAbort } from '../utils/cancellation.js';
-import { deferErrors } from '../utils/deferred-errors.js';
-import { printable } from '../utils/printable.js';
-import { show } from '../utils/show.js';
-import { throttledLog } from '../utils/throttled-log.js';
-import { WaitGroup } from '../utils/wait-group.js';
-import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
-import { CallQueue, type Call, type QueueContext } from './call-queue.js';
-import { CallRecord, type RecordContext } from './call-record.js';
+} from '../../core/errors/index.js';
+import { canonicalKey } from '../../core/keys/index.js';
+import { optionError } from '../../core/options/index.js';
+import { logListenerErrors, publishEvents, startupLog } from '../../nest/event-reporting.js';
+import { RequestAbandoned } from '../../nest/interceptors/current-request.js';
+import type { Deliver } from '../../nest/interceptors/lock-scope.js';
+import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../../nest/runtime-ref.js';
+import { checkRecord } from '../../nest/transactions/unsafe-calls.js';
+import { attempt } from '../../utils/attempt.js';
+import { onAbort } from '../../utils/cancellation.js';
+import { deferErrors } from '../../utils/deferred-errors.js';
+import { printable } from '../../utils/printable.js';
+import { show } from '../../utils/show.js';
+import { throttledLog } from '../../utils/throttled-log.js';
+import { WaitGroup } from '../../utils/wait-group.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
@@ -45,10 +42,13 @@ import {
   type ResolvedCallSettings,
   type IdempotencyOptions,
   type IdempotencySettings,
-} from './idempotency-options.js';
+} from '../idempotency-options.js';
+import { OperationNames } from '../identity/operation.js';
+import { recordKeyOf } from '../identity/record-key.js';
+import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
+import { CallQueue, type Call, type QueueContext } from './call-queue.js';
+import { CallRecord, type RecordContext } from './call-record.js';
 import type { IdempotentCall } from './idempotent-call.js';
-import { OperationNames } from './identity/operation.js';
-import { recordKeyOf } from './identity/record-key.js';
 import { outageReporter } from './outage-reporter.js';
 import { notReplayable, replay, resultOf, toStored, unwrap, type Execution, type StoredOutcome } from './outcome.js';
 import { RecordBackend } from './record-backend.js';

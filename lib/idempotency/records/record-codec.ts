@@ -1,8 +1,8 @@
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
-import { optionError } from '../core/options/index.js';
-import { deserialize, unknownFormat } from '../utils/serialization/deserialize.js';
-import { serialize } from '../utils/serialization/serialize.js';
-import type { IdempotencyEncryption } from './idempotency-options.js';
+import { optionError } from '../../core/options/index.js';
+import { deserialize, unknownFormat } from '../../utils/serialization/deserialize.js';
+import { serialize } from '../../utils/serialization/serialize.js';
+import type { IdempotencyEncryption } from '../idempotency-options.js';
 import { isStoredOutcome, type StoredOutcome } from './outcome.js';
 
 const ALGORITHM = 'aes-256-gcm';

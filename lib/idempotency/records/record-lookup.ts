@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import type { RecordStore } from '../core/contract/index.js';
-import type { NamedStore } from '../core/engine/backend/named-store.js';
-import { detailOf, IdempotencyConflictError, isRetryable, LockUnavailableError } from '../core/errors/index.js';
-import { optionError } from '../core/options/index.js';
-import { chunksOf } from '../utils/in-chunks.js';
-import { show } from '../utils/show.js';
+import type { RecordStore } from '../../core/contract/index.js';
+import type { NamedStore } from '../../core/engine/backend/named-store.js';
+import { detailOf, IdempotencyConflictError, isRetryable, LockUnavailableError } from '../../core/errors/index.js';
+import { optionError } from '../../core/options/index.js';
+import { chunksOf } from '../../utils/in-chunks.js';
+import { show } from '../../utils/show.js';
 import { candidatesFor, type Selection } from './record-candidates.js';
 import type { RecordCodec } from './record-codec.js';
 

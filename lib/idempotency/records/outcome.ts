@@ -1,10 +1,10 @@
 import * as common from '@nestjs/common';
 import { HttpException } from '@nestjs/common';
-import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../core/errors/index.js';
-import { isObject } from '../core/options/index.js';
-import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
-import type { BodyProbe } from '../nest/decorators/body-probe.js';
-import { findNonData } from '../utils/plain-data.js';
+import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../../core/errors/index.js';
+import { isObject } from '../../core/options/index.js';
+import { fromData, toData, type ResultCodec } from '../../core/result-codec.js';
+import type { BodyProbe } from '../../nest/decorators/body-probe.js';
+import { findNonData } from '../../utils/plain-data.js';
 
 /** What happened to the callback of a call. */
 export interface Execution {
