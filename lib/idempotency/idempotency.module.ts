@@ -26,6 +26,7 @@ import {
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
 import { LockTransactionsModule } from '../nest/transactions/transactions.module.js';
+import { refuseUncoveredRoutes } from './http/write-routes.js';
 import {
   DEFAULT_STORE,
   readModuleOptions,
@@ -37,7 +38,6 @@ import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
 import { scopeOf } from './identity/header-key.js';
 import { contextInServiceError, refuseUnscopedHeader } from './identity/operation.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
-import { refuseUncoveredRoutes } from './write-routes.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'IdempotencyService of IdempotencyModule.forRoot()';

@@ -12,7 +12,8 @@ import { declaringPrototype } from '../nest/lock-metadata.js';
 import { isObservableInstance, type Method } from '../nest/method-decorator.js';
 import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
 import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-ref.js';
-import type { HttpResponse } from './http-internals.js';
+import type { HttpResponse } from './http/http-internals.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-handler.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
 import type { HeaderKey } from './identity/header-key.js';
 import type { ReadIncoming } from './identity/incoming.js';
@@ -21,7 +22,6 @@ import { contextInServiceError, type Operation } from './identity/operation.js';
 import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
 import type { CallIdentity, IdempotentCall, LeaseState } from './records/idempotent-call.js';
 import { checkResult, execute, type Execution } from './records/outcome.js';
-import { isInsideAnyHandler, isInsideHandler, runRequest } from './route-handler.js';
 
 /** One use of `@Idempotent()`. */
 interface IdempotentMethod {

@@ -10,6 +10,8 @@ import { addRecordLease, locksOf } from '../nest/lock-metadata.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
 import { injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show, showKey } from '../utils/show.js';
+import { describeHeader } from './http/open-api.js';
+import { coverController, isWriteMethod, optOut } from './http/write-routes.js';
 import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
 import { idempotentMethodOf, markIdempotent, wrap } from './idempotent-method.js';
 import type { HeaderKey } from './identity/header-key.js';
@@ -18,9 +20,7 @@ import { byArguments, byHeader, type Identify } from './identity/key-strategies.
 import type { KeyFunction } from './identity/key-values.js';
 import type { HttpRequest } from './identity/request-content.js';
 import { SCOPE_RULE, type IdempotencyScope } from './identity/scope.js';
-import { describeHeader } from './open-api.js';
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
-import { coverController, isWriteMethod, optOut } from './write-routes.js';
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**

@@ -13,7 +13,7 @@ export {
 export type { ResultCodec } from '../core/result-codec.js';
 export type { IdempotencyScope } from './identity/scope.js';
 export { header, type HeaderKey, type HeaderKeyOptions } from './identity/header-key.js';
-export { IdempotentReplay } from './route-handler.js';
+export { IdempotentReplay } from './http/route-handler.js';
 export { IDEMPOTENCY_MODULE_OPTIONS, IdempotencyModule } from './idempotency.module.js';
 export type {
   IdempotencyEncryption,

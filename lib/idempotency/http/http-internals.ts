@@ -1,8 +1,8 @@
 // Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one
 // request are patched, so other routes pay nothing. Both happen after serialization, and before compression middleware
 // and `onSend` hooks, which run for replays too.
-import { hasMethod, isObject } from '../core/options/index.js';
-import { notReplayable, type NotReplayable, type StoredResponse } from './records/outcome.js';
+import { hasMethod, isObject } from '../../core/options/index.js';
+import { notReplayable, type NotReplayable, type StoredResponse } from '../records/outcome.js';
 
 type Headers = StoredResponse['headers'];
 type Writer = (...args: unknown[]) => unknown;

@@ -1,9 +1,9 @@
 // Which routes `@Idempotent()` on a controller covers.
 import { MetadataScanner } from '@nestjs/core';
-import { optionError } from '../core/options/index.js';
-import { declaringPrototype } from '../nest/lock-metadata.js';
-import { httpMethodOf } from '../nest/nest-internals.js';
-import { idempotentMethodIn } from './idempotent-method.js';
+import { optionError } from '../../core/options/index.js';
+import { declaringPrototype } from '../../nest/lock-metadata.js';
+import { httpMethodOf } from '../../nest/nest-internals.js';
+import { idempotentMethodIn } from '../idempotent-method.js';
 
 const COVERED = Symbol.for('nestjs-distributed-lock:idempotent-controller');
 const OPTED_OUT = Symbol.for('nestjs-distributed-lock:not-idempotent');

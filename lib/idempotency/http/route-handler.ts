@@ -1,17 +1,16 @@
 // Records and replays a route handler, whose outcome is its HTTP response.
 import { HttpException } from '@nestjs/common';
-import { isLockError } from '../core/errors/index.js';
-import { RequestAbandoned, type CurrentRequest } from '../nest/interceptors/current-request.js';
-import { abandonForDiscardedBody } from '../nest/interceptors/handler-log.js';
-import { hasSentError, watchRequestBody } from '../nest/interceptors/transports.js';
-import { AsyncContext } from '../utils/async-context.js';
-import { deferErrors } from '../utils/deferred-errors.js';
-import { WakeSignal } from '../utils/wake-signal.js';
-import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
-import type { Acquisition } from './records/acquisition.js';
-import type { Cancellation } from './records/call-queue.js';
-import type { IdempotencyRuntime } from './records/idempotency-runtime.js';
-import type { IdempotentCall } from './records/idempotent-call.js';
+import { isLockError } from '../../core/errors/index.js';
+import { RequestAbandoned, type CurrentRequest } from '../../nest/interceptors/current-request.js';
+import { abandonForDiscardedBody } from '../../nest/interceptors/handler-log.js';
+import { hasSentError, watchRequestBody } from '../../nest/interceptors/transports.js';
+import { AsyncContext } from '../../utils/async-context.js';
+import { deferErrors } from '../../utils/deferred-errors.js';
+import { WakeSignal } from '../../utils/wake-signal.js';
+import type { Acquisition } from '../records/acquisition.js';
+import type { Cancellation } from '../records/call-queue.js';
+import type { IdempotencyRuntime } from '../records/idempotency-runtime.js';
+import type { IdempotentCall } from '../records/idempotent-call.js';
 import {
   execute,
   notReplayable,
@@ -20,7 +19,8 @@ import {
   type Execution,
   type NotReplayable,
   type StoredResponse,
-} from './records/outcome.js';
+} from '../records/outcome.js';
+import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 
 /** The time that interceptors and filters get to produce a response for a client that has disconnected. */
 const DISCONNECT_GRACE_MS = 2_000;
