@@ -15,12 +15,13 @@ import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-
 import type { HttpResponse } from './http/http-internals.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-handler.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
+import type { CallIdentity } from './identity/call-identity.js';
 import type { HeaderKey } from './identity/header-key.js';
 import type { ReadIncoming } from './identity/incoming.js';
 import type { Identify } from './identity/key-strategies.js';
 import { contextInServiceError, type Operation } from './identity/operation.js';
 import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
-import type { CallIdentity, IdempotentCall, LeaseState } from './records/idempotent-call.js';
+import type { IdempotentCall, LeaseState } from './records/idempotent-call.js';
 import { checkResult, execute, type Execution } from './records/outcome.js';
 
 /** One use of `@Idempotent()`. */

@@ -4,7 +4,7 @@ import { canonicalKey, checkLength, mapIds } from '../../core/keys/index.js';
 import { optionError, readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { hostParameters, routeConstraints } from '../../nest/nest-internals.js';
 import { show } from '../../utils/show.js';
-import type { CallIdentity } from '../records/idempotent-call.js';
+import type { CallIdentity } from './call-identity.js';
 import { fitsVerbatim, keyIn } from './header-value.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';

@@ -8,12 +8,18 @@ import { currentRequestObject } from '../../nest/interceptors/current-request.js
 import { badRequestFor } from '../../nest/interceptors/handler-errors.js';
 import { logRefusal } from '../../nest/interceptors/handler-log.js';
 import type { RouteParameters } from '../../nest/nest-internals.js';
-import type { IdempotencyRuntime } from '../records/idempotency-runtime.js';
-import type { CallIdentity } from '../records/idempotent-call.js';
+import type { CallIdentity } from './call-identity.js';
 import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';
 import type { Incoming } from './incoming.js';
 import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
-import { nameAdvice, operationName, refuseConstantKey, refuseUnscopedHeader, type Operation } from './operation.js';
+import {
+  nameAdvice,
+  operationName,
+  refuseConstantKey,
+  refuseUnscopedHeader,
+  type Operation,
+  type OperationNames,
+} from './operation.js';
 import { headerOrigin, requestOrigin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
@@ -22,7 +28,10 @@ import type { IdempotencyScope } from './scope.js';
 interface MethodCall {
   readonly self: unknown;
   readonly args: never[];
-  readonly runtime: IdempotencyRuntime;
+  readonly runtime: {
+    readonly operations: OperationNames;
+    readonly settings: { readonly scope?: IdempotencyScope | undefined };
+  };
   /** The HTTP request, if Nest calls the method as its handler. */
   readonly request: ExecutionContext | undefined;
   /** The request on any transport, if Nest calls the method as its handler. */
