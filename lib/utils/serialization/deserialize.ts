@@ -6,6 +6,7 @@ const READABLE_VERSIONS: readonly unknown[] = [VERSION, 16];
 
 /** V8 copies a slice of up to this length. A longer one would keep its whole record in memory. */
 const MAX_COPIED_SLICE = 12;
+const MAX_ARRAY_LENGTH = 2 ** 32 - 1;
 
 /**
  * Reads what `serialize()` has written, or `v8.serialize()` in release 0.1.0.
@@ -13,10 +14,9 @@ const MAX_COPIED_SLICE = 12;
  * @throws if the bytes are damaged, or have another format
  */
 export function deserialize(bytes: Buffer): unknown {
-  if (bytes[0] === HEADER && READABLE_VERSIONS.includes(bytes[1])) return new Reader(bytes).read();
   try {
     // What 0.1.0 has written on Bun has the format of that runtime, which only it can read.
-    return deserializeNative(bytes);
+    return bytes[0] === HEADER ? new Reader(bytes).read() : deserializeNative(bytes);
   } catch {
     throw unknownFormat();
   }
@@ -38,6 +38,7 @@ class Reader {
   }
 
   read(): unknown {
+    if (!READABLE_VERSIONS.includes(this.bytes[1])) throw unknownFormat();
     const data = this.#value();
     if (this.#offset < this.bytes.length) throw unknownFormat();
     return data;
@@ -70,9 +71,7 @@ class Reader {
       case Tag.DenseArray:
         return this.#array(this.#varint(), Tag.DenseArrayEnd);
       case Tag.SparseArray:
-        // Its length, which is repeated at the end.
-        this.#varint();
-        return this.#array(0, Tag.SparseArrayEnd);
+        return this.#array(this.#varint(), Tag.SparseArrayEnd);
       case Tag.Map: {
         const map = this.#remember(new Map());
         while (!this.#ends(Tag.MapEnd, 2 * map.size)) map.set(this.#value(), this.#value());
@@ -110,18 +109,20 @@ class Reader {
     return object;
   }
 
-  /** @param elements the number of values that precede those with a name */
-  #array(elements: number, end: number): unknown[] {
+  #array(length: number, end: number): unknown[] {
     const array = this.#remember<unknown[]>([]);
-    while (array.length < elements) array.push(this.#value());
+    if (end === Tag.DenseArrayEnd) while (array.length < length) array.push(this.#value());
+    // V8 allocates the holes of an array of up to 33 million elements, unless it has been longer before.
+    else Object.assign(array, { length: MAX_ARRAY_LENGTH }).length = length;
     this.#properties(array, end);
-    array.length = this.#varint();
+    if (array.length !== length || this.#varint() !== length) throw unknownFormat();
     return array;
   }
 
   #properties(object: object, end: number): object {
     for (let count = 0; !this.#ends(end, count); count += 1) {
-      const name = this.#value() as string | number;
+      const name = this.#text();
+      if (name === 'length' && Array.isArray(object)) throw unknownFormat();
       const value = this.#value();
       // An assignment would replace the prototype.
       if (name === '__proto__')
@@ -139,8 +140,15 @@ class Reader {
     return true;
   }
 
+  /** Reads a string or an index. The text of any other value could be far longer than its bytes. */
+  #text(): string {
+    const value = this.#value();
+    if (typeof value !== 'string' && typeof value !== 'number') throw unknownFormat();
+    return String(value);
+  }
+
   #regExp(): RegExp {
-    const [source, bits] = [this.#value() as string, this.#varint()];
+    const [source, bits] = [this.#text(), this.#varint()];
     return new RegExp(source, REGEXP_FLAGS.filter((_, bit) => bits & (2 ** bit)).join(''));
   }
 

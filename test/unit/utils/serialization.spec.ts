@@ -68,6 +68,61 @@ it('bytes that were cut or extended are refused', () => {
   for (const each of damaged) expect(() => deserialize(each)).toThrow('its data is damaged');
 });
 
+describe('damaged bytes', () => {
+  /** 33 million, the longest array for which V8 allocates every element. */
+  const LONG = [0xff, 0xff, 0xff, 0x0f];
+  const record = (...parts: (string | number[])[]) =>
+    Buffer.concat([[0xff, 15], ...parts].map((part) => Buffer.from(part)));
+  const longArray = ['a', LONG, '@\0', LONG];
+
+  /** Returns the outcome, and how much the heap has grown. A collection in between can only make that smaller. */
+  function read(bytes: Buffer) {
+    const before = process.memoryUsage().heapUsed;
+    let outcome: unknown;
+    try {
+      outcome = deserialize(bytes);
+    } catch (error) {
+      outcome = error;
+    }
+    return { outcome, allocated: process.memoryUsage().heapUsed - before };
+  }
+
+  it.each<[string, Buffer]>([
+    ['the length of a dense array', record('A\0$\0', LONG)],
+    ['the length of a sparse array', record('a\x01@\0', LONG)],
+    ['a property named length', record('A\0"\x06lengthI', [0xfe, 0xff, 0xff, 0x1f], '$\x01\0')],
+    ['an element beyond the length', record('A\0I\x08T$\x01\0')],
+    ['an array as the name of a property', record('o', ...longArray, 'T{\x01')],
+    ['an array as the source of a pattern', record('R', ...longArray, '\0')],
+    ['an older version', withVersion(14, record(...longArray))],
+    ['nesting without an end', record('A\x01'.repeat(20_000))],
+  ])('are refused without allocating: %s', (_, bytes) => {
+    const { outcome, allocated } = read(bytes);
+    expect(outcome).toHaveProperty('message', expect.stringContaining('its data is damaged'));
+    expect(allocated).toBeLessThan(10_000_000);
+  });
+
+  it('holes take no memory', () => {
+    const { outcome, allocated } = read(record(...longArray));
+    expect([(outcome as unknown[]).length, allocated < 1_000_000]).toEqual([2 ** 25 - 1, true]);
+  });
+
+  it('give data or the one error, and take little memory, wherever the damage is', async () => {
+    const types = { withBigInt: true, withDate: true, withMap: true, withSet: true, withTypedArray: true };
+    const data = fc.tuple(fc.anything({ ...types, withSparseArray: true }), fc.constantFrom(/a/g, [], new Array(3)));
+    const inserted = fc.oneof(fc.constant(LONG), fc.array(fc.nat(255), { maxLength: 4 }));
+    const edits = fc.array(fc.tuple(fc.nat(), fc.nat(2), inserted), { minLength: 1, maxLength: 3 });
+    const property = fc.property(data, edits, (value, changes) => {
+      const bytes = [...serialize(value)];
+      for (const [position, removed, added] of changes) bytes.splice(position % bytes.length, removed, ...added);
+      const { outcome, allocated } = read(Buffer.from(bytes));
+      if (Error.isError(outcome)) expect(outcome.message).toContain('its data is damaged');
+      expect(allocated).toBeLessThan(10_000_000);
+    });
+    await fc.assert(property, { seed: 1, numRuns: 5_000 });
+  });
+});
+
 it('a function is refused', () => {
   expect(() => serialize({ call() {} })).toThrow('a function cannot be stored');
 });
