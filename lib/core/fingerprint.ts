@@ -1,9 +1,12 @@
 import { createHash, type Hash } from 'node:crypto';
 import { types } from 'node:util';
+import { LockKeyError } from './errors/index.js';
 import { optionError } from './options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
 import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 
+/** Clients choose the depth of their data, and each level takes far more memory than the two bytes that open it. */
+const MAX_DEPTH = 1_000;
 /** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
 const MAX_INLINE_LENGTH = 256;
 /** A longer encoding is hashed in parts, so that it is never in memory as a whole. */
@@ -38,11 +41,12 @@ export function checkFingerprint(fingerprint: unknown, callSite: string): unknow
 /**
  * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. As in
  * JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the data, apart from
- * sorting. Clients choose its depth, so this is not recursive.
+ * sorting.
  *
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
  * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
  *   fields
+ * @throws LockKeyError for data that is nested too deeply
  */
 export function fingerprintOf(data: unknown, callSite: string): string {
   if (data === undefined) return '';
@@ -80,6 +84,8 @@ export function fingerprintOf(data: unknown, callSite: string): string {
     ancestors.push(current);
     // Floyd's cycle detection: a path that runs in a circle comes to repeat the object at half its length.
     if (value === ancestors[ancestors.length >> 1]?.object) refuse('a circular reference');
+    if (ancestors.length > MAX_DEPTH)
+      throw new LockKeyError(`${callSite}: the data to compare is nested more than ${MAX_DEPTH} levels deep.`);
     current = containerOf(value as object, refuse);
   }
 }

@@ -99,7 +99,7 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
       declaredOperation: operation.name.text,
       key,
       // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 has stored its digest.
-      fingerprint: fingerprintOf(payload ?? undefined, callSite),
+      fingerprint: await readInput(call, callSite, () => fingerprintOf(payload ?? undefined, callSite)),
       equivalent: payload === null ? fingerprintOf(null, callSite) : undefined,
       origin: incoming && (await readInput(call, callSite, () => originOf(call, incoming, key, payload))),
     };
@@ -140,7 +140,7 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
       declaredOperation: read.route,
       key: read.key,
       sentKey: read.sentKey,
-      ...(fingerprint ? digests() : await readInput(call, callSite, digests, unsupportedContentFor)),
+      ...(await readInput(call, callSite, digests, fingerprint ? badRequestFor : unsupportedContentFor)),
       origin: await readInput(call, callSite, () => headerOrigin(incoming, comparison)),
     };
   };
@@ -165,6 +165,6 @@ async function readInput<T>(
 }
 
 function unsupportedContentFor(cause: unknown): HttpException | undefined {
-  if (!isLockError(cause, LockErrorCode.Options)) return undefined;
+  if (!isLockError(cause, LockErrorCode.Options)) return badRequestFor(cause);
   return new UnsupportedMediaTypeException('The content of the request is not supported', { cause });
 }

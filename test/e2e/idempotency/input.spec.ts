@@ -175,13 +175,18 @@ slowAfterFirst(describe, http1Platforms)('on %s', (platform, { adapter }) => {
     expect([(await post(path)).status, warnings]).toEqual([500, []]);
   });
 
-  it('compares a body of any depth', async () => {
-    const nested = (leaf: number) => `${'{"a":'.repeat(20_000)}${leaf}${'}'.repeat(20_000)}`;
+  const nested = (depth: number, leaf = 1) => `{"id":1,"a":${'['.repeat(depth)}${leaf}${']'.repeat(depth)}}`;
+
+  it('compares a deep body', async () => {
     const key = randomUUID();
     const statuses = [];
     for (const leaf of [1, 1, 2])
-      statuses.push((await post('header', { type: 'application/json', key, body: nested(leaf) })).status);
+      statuses.push((await post('header', { type: 'application/json', key, body: nested(990, leaf) })).status);
     expect([statuses, runs]).toEqual([[201, 201, 422], 1]);
+  });
+
+  it.each(['header', 'template'])('refuses a body beyond the limit of depth, at /%s', async (path) => {
+    expect([(await post(path, { type: 'application/json', body: nested(1_000) })).status, runs]).toEqual([400, 0]);
   });
 
   it('treats a chunked request without a body like a route without the decorator', async () => {

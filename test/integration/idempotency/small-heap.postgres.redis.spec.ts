@@ -12,8 +12,9 @@ it.each([
   ['200 responses of 850 kB on Fastify', 'redis', 'Fastify', { runs: 200, received: [201] }],
   ['200 responses of 850 kB on Express', 'postgres', 'Express', { runs: 200, received: [201] }],
   ['300,000 rows as a fingerprint and a result', 'redis', 'rows', { runs: 1, received: [300_000] }],
+  ['3 MB of nested arrays as a body', 'redis', 'nested', { runs: 0, received: [400] }],
 ] as const)(
-  'records and replays %s with %s in a heap of 256 MB',
+  'survives %s with %s in a heap of 256 MB',
   async (_, store, scenario, expected) => {
     const worker = compiled('test/integration/idempotency/small-heap.worker.ts');
     const args = ['--max-old-space-size=256', worker, scenario, store, servers[store]().url];

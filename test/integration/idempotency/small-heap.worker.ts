@@ -6,7 +6,7 @@ import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { request } from 'node:http';
-import { IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
+import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
 import { redisRecords } from '../../../lib/stores/redis/store/index.js';
 import { postgresRecords } from '../../../lib/stores/sql/postgres/index.js';
 import { listen } from '../../support/nest/platforms.js';
@@ -20,6 +20,12 @@ let runs = 0;
 
 @Controller()
 class Reports {
+  @Post()
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async receive(): Promise<void> {
+    runs += 1;
+  }
+
   @Post(':id')
   @Idempotent((id: string) => id, { name: 'report' })
   async create(@Param('id') _id: string): Promise<object> {
@@ -42,7 +48,7 @@ const encryption = { keys: { key: randomBytes(32) }, current: 'key' };
 })
 class AppModule {}
 
-const adapter = scenario === 'Express' ? new ExpressAdapter() : new FastifyAdapter();
+const adapter = scenario === 'Express' ? new ExpressAdapter() : new FastifyAdapter({ bodyLimit: 4_000_000 });
 const app = await NestFactory.create(AppModule, adapter, { logger: false, abortOnError: false });
 const address = await listen(app);
 const prefix = randomUUID();
@@ -57,6 +63,11 @@ const post = (id: number) =>
   });
 
 async function call(): Promise<unknown[]> {
+  if (scenario === 'nested') {
+    const headers = { 'idempotency-key': prefix, 'content-type': 'application/json', connection: 'close' };
+    const body = '['.repeat(1_500_000) + ']'.repeat(1_500_000);
+    return [(await fetch(address, { method: 'POST', headers, body })).status];
+  }
   if (scenario !== 'rows') return Promise.all(Array.from({ length: REQUESTS }, (_, id) => post(id)));
   const data = rows(300_000).map(({ id, name, price }) => ({
     id,

@@ -148,9 +148,11 @@ describe('a fingerprint', () => {
     expect(fingerprint(items)).toBe(digestOf(`Array(#${inner})`));
   });
 
-  it('accepts any depth', () => {
-    const nested = (leaf: number): unknown => JSON.parse(`${'{"a":['.repeat(10_000)}${leaf}${']}'.repeat(10_000)}`);
-    expect(fingerprint(nested(1))).not.toBe(fingerprint(nested(2)));
+  it('accepts 1,000 levels, and refuses more without reading on', () => {
+    const nested = (depth: number, leaf: unknown) => Array.from({ length: depth }).reduce((inner) => [inner], leaf);
+    expect(fingerprint(nested(1_000, 1))).not.toBe(fingerprint(nested(1_000, 2)));
+    const unread = Object.defineProperty({}, 'a', { get: () => expect('read').toBe('unread') });
+    expect(() => fingerprint(nested(1_000, unread))).toThrow('nested more than 1000 levels');
   });
 
   it('reads a number of properties that is linear in the size, also if objects are shared', () => {
