@@ -1,11 +1,11 @@
-import { createHash, type Hash } from 'node:crypto';
+import { createHash, hash as hashOnce, type Hash } from 'node:crypto';
 import { types } from 'node:util';
 import { LockKeyError } from './errors/index.js';
 import { optionError } from './options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
 import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
 
-/** Clients choose the depth of their data, and each level takes far more memory than the two bytes that open it. */
+/** Clients choose the depth of their data, which must not exhaust the stack. */
 const MAX_DEPTH = 1_000;
 /** A longer encoding is replaced by its digest, so that nesting does not copy it at every level. */
 const MAX_INLINE_LENGTH = 256;
@@ -13,19 +13,6 @@ const MAX_INLINE_LENGTH = 256;
 const MAX_BUFFERED_LENGTH = 16_384;
 /** Most strings have only printable ASCII, and quoting them is much faster than `JSON.stringify()`. */
 const MAY_NEED_ESCAPE = /[^ !#-[\]-~]/;
-
-/** An object whose members are being encoded. */
-interface Container {
-  readonly object: object;
-  readonly members: readonly unknown[];
-  /** The number of members that have been encoded. */
-  count: number;
-  /** The encodings of the members of a map or a set, which are yet to be sorted. */
-  readonly unsorted: string[] | undefined;
-  /** The encoding so far, without the part that `hash` has received. */
-  text: string;
-  hash: Hash | undefined;
-}
 
 /**
  * Returns the option `fingerprint` of a manual call.
@@ -59,50 +46,50 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   };
   /** The digests of large objects, so that one with many references is encoded once. */
   const digests = new Map<object, string>();
-  const ancestors: Container[] = [];
-  let current = containerOf([data], refuse);
+  const ancestors: object[] = [];
 
-  for (;;) {
-    const { members, count } = current;
-    if (count === members.length) {
-      const encoding = encodingOf(current);
-      if (encoding.startsWith('#')) digests.set(current.object, encoding);
-      const parent = ancestors.pop();
-      if (parent === undefined) return digestOf(encoding);
-      append(parent, encoding);
-      current = parent;
-      continue;
-    }
-    const value = unwrapBsonId(members[count]);
+  const encode = (given: unknown): string => {
+    const value = unwrapBsonId(given);
     const problem = describeNonData(value);
     if (problem !== undefined) refuse(problem);
-    const known = typeof value === 'object' && value !== null ? digests.get(value) : encodePrimitive(value);
-    if (known !== undefined) {
-      append(current, known);
-      continue;
-    }
-    ancestors.push(current);
-    // Floyd's cycle detection: a path that runs in a circle comes to repeat the object at half its length.
-    if (value === ancestors[ancestors.length >> 1]?.object) refuse('a circular reference');
-    if (ancestors.length > MAX_DEPTH)
+    if (typeof value !== 'object' || value === null) return encodePrimitive(value);
+    return digests.get(value) ?? encodeObject(value);
+  };
+
+  /** Returns `Type(member,…)`, or `#` and the digest of that. */
+  const encodeObject = (object: object): string => {
+    if (ancestors.length > MAX_DEPTH) {
+      if (new Set(ancestors).size < ancestors.length) refuse('a circular reference');
       throw new LockKeyError(`${callSite}: the data to compare is nested more than ${MAX_DEPTH} levels deep.`);
-    current = containerOf(value as object, refuse);
-  }
+    }
+    if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
+    const type = Array.isArray(object) && !isDense(object) ? 'SparseArray' : typeOf(object);
+    const members = membersOf(object, type, refuse);
+    ancestors.push(object);
+    const sorted = type === 'Map' || type === 'Set' ? members.map(encode).sort() : undefined;
+    let text = `${type}(`;
+    let hash: Hash | undefined;
+    for (let index = 0; index < members.length; index += 1) {
+      text += (index === 0 ? '' : ',') + (sorted?.[index] ?? encode(members[index]));
+      if (text.length < MAX_BUFFERED_LENGTH) continue;
+      (hash ??= createHash('sha256')).update(text);
+      text = '';
+    }
+    ancestors.pop();
+    text += ')';
+    if (hash === undefined && text.length <= MAX_INLINE_LENGTH) return text;
+    return digests.getOrInsert(object, `#${hash?.update(text).digest('hex') ?? digestOf(text)}`);
+  };
+
+  return digestOf(encodeObject([data]));
 }
 
-const digestOf = (data: string | Uint8Array): string => createHash('sha256').update(data).digest('hex');
+const digestOf = (data: string | Uint8Array): string => hashOnce('sha256', data);
 
 function encodePrimitive(value: unknown): string {
   if (typeof value === 'string') return MAY_NEED_ESCAPE.test(value) ? JSON.stringify(value) : `"${value}"`;
   if (typeof value === 'bigint') return `${value}n`;
   return Object.is(value, -0) ? '-0' : String(value);
-}
-
-function containerOf(object: object, refuse: (problem: string) => never): Container {
-  if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
-  const type = Array.isArray(object) && !isDense(object) ? 'SparseArray' : typeOf(object);
-  const unsorted = type === 'Map' || type === 'Set' ? [] : undefined;
-  return { object, members: membersOf(object, type, refuse), count: 0, unsorted, text: `${type}(`, hash: undefined };
 }
 
 /**
@@ -131,20 +118,4 @@ function membersOf(object: object, type: string, refuse: (problem: string) => ne
   if (types.isMap(object) || types.isSet(object)) return [...object];
   if (types.isDate(object)) return [object.getTime()];
   return types.isRegExp(object) ? [String(object)] : refuse(`an instance of ${type}`);
-}
-
-function append(container: Container, encoding: string): void {
-  if (container.unsorted) container.unsorted.push(encoding);
-  else container.text += container.count === 0 ? encoding : `,${encoding}`;
-  container.count += 1;
-  if (container.text.length < MAX_BUFFERED_LENGTH) return;
-  (container.hash ??= createHash('sha256')).update(container.text);
-  container.text = '';
-}
-
-/** Returns `Type(member,…)`, or `#` and the digest of that. */
-function encodingOf({ text, unsorted, hash }: Container): string {
-  const rest = `${text}${unsorted?.sort().join() ?? ''})`;
-  if (hash === undefined && rest.length <= MAX_INLINE_LENGTH) return rest;
-  return `#${(hash ?? createHash('sha256')).update(rest).digest('hex')}`;
 }
