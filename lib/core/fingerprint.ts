@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import { LockKeyError } from './errors/index.js';
 import { optionError } from './options/index.js';
 import { unwrapBsonId } from '../utils/bson-id.js';
-import { bytesOf, describeNonData, typeOf } from '../utils/plain-data.js';
+import { bytesOf, describeNonData, isTemporal, typeOf } from '../utils/plain-data.js';
 
 /** Clients choose the depth of their data, which must not exhaust the stack. */
 const MAX_DEPTH = 1_000;
@@ -26,9 +26,9 @@ export function checkFingerprint(fingerprint: unknown, callSite: string): unknow
 }
 
 /**
- * Returns the SHA-256 of plain data, regardless of the order of properties and of the entries of maps and sets. As in
- * JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the data, apart from
- * sorting.
+ * Returns the SHA-256 of plain data and `Temporal` values, regardless of the order of properties and of the entries of
+ * maps and sets. As in JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the
+ * data, apart from sorting.
  *
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
  * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
@@ -51,7 +51,7 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   const encode = (given: unknown): string => {
     const value = unwrapBsonId(given);
     const problem = describeNonData(value);
-    if (problem !== undefined) refuse(problem);
+    if (problem !== undefined && !isTemporal(value)) refuse(problem);
     if (typeof value !== 'object' || value === null) return encodePrimitive(value);
     return digests.get(value) ?? encodeObject(value);
   };
@@ -112,6 +112,7 @@ function membersOf(object: object, type: string, refuse: (problem: string) => ne
     return members;
   }
   if (Array.isArray(object)) return object;
+  if (isTemporal(object)) return [String(object)];
   const bytes = bytesOf(object);
   if (bytes !== undefined) return [digestOf(bytes)];
   if (Object.keys(object).length > 0) refuse(`a ${type} with properties`);

@@ -10,6 +10,11 @@ export function typeOf(object: object): string {
   return Array.isArray(object) ? 'Array' : Object.prototype.toString.call(object).slice('[object '.length, -1);
 }
 
+/** Whether a value is one of `Temporal`, or of a polyfill. Its text shows all of its content. */
+export function isTemporal(value: unknown): value is { toString(): string; toInstant?(): unknown } {
+  return typeof value === 'object' && value !== null && typeOf(value).startsWith('Temporal.');
+}
+
 /** Returns the bytes of a Buffer, a typed array or an ArrayBuffer, and `undefined` for any other value. */
 export function bytesOf(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);

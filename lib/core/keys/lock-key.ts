@@ -1,4 +1,5 @@
 import { unwrapBsonId } from '../../utils/bson-id.js';
+import { isTemporal, typeOf } from '../../utils/plain-data.js';
 import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { hasMethod, isObject } from '../options/rules.js';
@@ -93,12 +94,19 @@ export function checkKeys(keys: unknown, callSite: string): readonly string[] {
 }
 
 /**
- * The types of value that can be interpolated into a key. The object is a BSON `ObjectId` or `UUID`.
+ * The types of value that can be interpolated into a key.
  *
- * Such an ID gives the same key as its hex string. For any other object, use the property that identifies it, and for a
- * date, its `toISOString()`.
+ * A BSON `ObjectId` or `UUID` gives the same key as its hex string. A `Temporal` date or time gives its ISO text, in UTC
+ * if it has a time zone. For any other object, use the property that identifies it, and for a `Date`, its
+ * `toISOString()`.
  */
-export type KeyValue = string | number | bigint | boolean | { readonly _bsontype: string; toHexString(): string };
+export type KeyValue =
+  | string
+  | number
+  | bigint
+  | boolean
+  | { readonly _bsontype: string; toHexString(): string }
+  | { readonly [Symbol.toStringTag]: `Temporal.${'Instant' | 'ZonedDateTime' | `Plain${string}`}` };
 
 /** Validates and escapes one value for use in a key. */
 type EncodeValue = (value: unknown, name: string, callSite: string) => string;
@@ -133,6 +141,8 @@ export function keyBuilder<Source>(
 }
 
 const COLON = 0x3a;
+/** Unlike the other `Temporal` values, equal durations can have different texts. */
+const DURATION = 'Temporal.Duration';
 
 /**
  * Creates an encoder for values that are followed by the literal `next`.
@@ -169,6 +179,7 @@ function textOf(value: unknown, name: string, callSite: string): string {
   // Escaping a megabyte would block the event loop, only for the key to be refused.
   if (typeof value === 'string') checkLength(value, name, callSite);
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
+  if (isTemporal(value) && typeOf(value) !== DURATION) return String(value.toInstant?.() ?? value);
   throw new LockKeyError(
     `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
       `${adviceFor(value)}Nothing was locked.`,
@@ -177,6 +188,7 @@ function textOf(value: unknown, name: string, callSite: string): string {
 
 function adviceFor(value: unknown): string {
   if (!isObject(value) || Array.isArray(value)) return '';
+  if (typeOf(value) === DURATION) return "Use its total('seconds'). ";
   // The toString() of a date depends on the time zone, and that of most objects is the same for all of them.
   if (hasMethod(value, 'toISOString'))
     return 'Use its toISOString(), as in the key function (day: Date) => lockKey`report:${day.toISOString()}`. ';

@@ -148,6 +148,18 @@ describe('a fingerprint', () => {
     expect(fingerprint(items)).toBe(digestOf(`Array(#${inner})`));
   });
 
+  it('compares Temporal values by their type and their text', () => {
+    const values = () => [
+      ...['2027-01-08', '2027-01-09'].map((day) => Temporal.PlainDate.from(day)),
+      ...['+01:00[Europe/Paris]', '+00:00[UTC]'].map((zone) => Temporal.ZonedDateTime.from(`2027-01-08T10:00${zone}`)),
+      ...[1n, 2n].map((nanoseconds) => new Temporal.Instant(nanoseconds)),
+      Temporal.Duration.from('PT1H'),
+      '2027-01-08',
+    ];
+    const digests = values().map((due) => fingerprint({ due }));
+    expect(values().map((due) => fingerprint({ due }))).toEqual([...new Set(digests)]);
+  });
+
   it('accepts 1,000 levels, and refuses more without reading on', () => {
     const nested = (depth: number, leaf: unknown) => Array.from({ length: depth }).reduce((inner) => [inner], leaf);
     expect(fingerprint(nested(1_000, 1))).not.toBe(fingerprint(nested(1_000, 2)));
