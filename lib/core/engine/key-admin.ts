@@ -3,7 +3,7 @@ import { LockUnavailableError } from '../errors/index.js';
 import { canonicalKey } from '../keys/index.js';
 import { optionError } from '../options/index.js';
 import type { Backend } from './backend/backend.js';
-import { checkedInspect, checkReleased } from './backend/reply-validation.js';
+import { checkedInspect, checkBoolean } from './backend/reply-validation.js';
 import type { KeyQueues } from './waiting/key-queues.js';
 
 /** A number of waiting calls. Unless it is exact, more may wait. */
@@ -55,7 +55,7 @@ export class KeyAdmin {
       const replies = await Promise.all(
         owners?.map((each) => store.forceRelease(key, each)) ?? [store.forceRelease(key)],
       );
-      const released = replies.map((reply) => checkReleased(store, 'forceRelease()', reply));
+      const released = replies.map((reply) => checkBoolean(store, 'forceRelease()', reply));
       this.queues
         .get(backend, key)
         ?.onForceRelease(leases.filter(({ storeHold }) => owners?.includes(storeHold.owner) ?? true));

@@ -1,6 +1,5 @@
-import type { Clock, RecordState, RecordStore, RecordWatch, Timer } from '../../core/contract/index.js';
+import type { Clock, RecordState, RecordWatch, Timer } from '../../core/contract/index.js';
 import { afterStall, MAX_SILENCE_MS } from '../../core/deadline.js';
-import type { NamedStore } from '../../core/engine/backend/named-store.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
 import { RETRY_BACKOFF } from '../../core/engine/waiting/acquirer.js';
 import {
@@ -16,6 +15,7 @@ import { attachClient } from '../../utils/throttle.js';
 import type { WaitGroup } from '../../utils/wait-group.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 import type { ReportOutage } from './outage-reporter.js';
+import type { RecordBackend } from './record-backend.js';
 
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
@@ -123,7 +123,7 @@ export class CallQueue {
   /** @param onEmpty called when the last call has left; the queue must not be used afterwards */
   constructor(
     private readonly context: QueueContext,
-    private readonly backend: NamedStore<RecordStore>,
+    private readonly backend: RecordBackend,
     private readonly key: string,
     private readonly onEmpty: () => void,
   ) {
@@ -215,7 +215,7 @@ export class CallQueue {
     const { owner, fingerprint, lockTtl, abandon } = waiter.call;
     try {
       const sentAt = this.clock.now();
-      const found = await this.backend.store.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
+      const found = await this.backend.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
       if (found.state !== 'acquired') return found;
       const isSlow = this.clock.now() - sentAt > lockTtl * MAX_GRANT_AGE;
       // After a request without a reply, the lease may date from that request.
@@ -233,7 +233,7 @@ export class CallQueue {
   /** Renews a lease that could expire before its first regular renewal. Rejects if it still could. */
   async #confirm({ owner, lockTtl }: Call): Promise<void> {
     const deadline = this.clock.now() + lockTtl * MAX_CONFIRMATION_AGE;
-    const isRenewed = await this.backend.store.extend(this.key, owner, lockTtl);
+    const isRenewed = await this.backend.extend(this.key, owner, lockTtl);
     if (!isRenewed || this.clock.now() >= deadline)
       throw new LockStoreError('the lease expired before it was confirmed');
   }
@@ -252,7 +252,7 @@ export class CallQueue {
   async #run(waiter: QueuedCall, grant: Grant): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // The caller has gone while the request was in flight.
-      await this.backend.store.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
+      await this.backend.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
     this.#remove(waiter);

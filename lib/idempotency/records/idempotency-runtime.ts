@@ -3,7 +3,6 @@ import { AsyncResource } from 'node:async_hooks';
 import type { RecordStore } from '../../core/contract/index.js';
 import { within } from '../../core/deadline.js';
 import { Cleaner, type Cleanable } from '../../core/engine/backend/cleaner.js';
-import { NamedStore } from '../../core/engine/backend/named-store.js';
 import { openStores } from '../../core/engine/backend/open-stores.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { GracePeriod, type Activity } from '../../core/engine/calls/grace-period.js';
@@ -97,7 +96,7 @@ export class IdempotencyRuntime {
   private readonly recordContext: RecordContext;
   private readonly queueContext: QueueContext;
   private readonly cleaner: Cleaner;
-  private readonly cleanables = new Map<RecordStore, Cleanable>();
+  private readonly cleanables = new Map<RecordBackend, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly running = new RunningCalls();
@@ -243,7 +242,7 @@ export class IdempotencyRuntime {
       maxWaiters,
       cancellation: signal ? (cancel) => onAbort(signal, () => cancel(signal.reason)) : idempotentCall.cancellation,
       hasClientLeft: idempotentCall.hasClientLeft,
-      abandon: () => this.cleaner.abandon(this.cleanableOf(records), recordKey, owner, lockTtl),
+      abandon: () => this.cleaner.abandon(this.cleanableOf(backend), recordKey, owner, lockTtl),
       onRetry: (failed, cause) =>
         this.warnThrottled(
           `${failed} of ${backend.name}`,
@@ -275,7 +274,7 @@ export class IdempotencyRuntime {
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
-    const lease = new RecordLease(this.settings.clock, records, backend.writes, recordKey, call, {
+    const lease = new RecordLease(this.settings.clock, backend, recordKey, call, {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
           if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);
@@ -363,14 +362,14 @@ export class IdempotencyRuntime {
     return [...this.queues.values()].flatMap((queue) => queue.waiters);
   }
 
-  private cleanableOf(records: RecordStore): Cleanable {
+  private cleanableOf(records: RecordBackend): Cleanable {
     const abandon = async (key: string, owner: string): Promise<void> => {
       await records.release(key, owner);
     };
     return this.cleanables.getOrInsert(records, { store: { abandon, guarantees: { expiry: 'lease' } } });
   }
 
-  private queueFor(backend: NamedStore<RecordStore>, key: string): CallQueue {
+  private queueFor(backend: RecordBackend, key: string): CallQueue {
     const id = JSON.stringify([backend.name, key]);
     const onEmpty = (): void => void this.queues.delete(id);
     return this.queues.getOrInsertComputed(id, () => new CallQueue(this.queueContext, backend, key, onEmpty));

@@ -1,10 +1,11 @@
 import { Logger } from '@nestjs/common';
-import type { RecordStore } from '../../core/contract/index.js';
+import type { RecordState, RecordStore } from '../../core/contract/index.js';
 import { describeStore, NamedStore } from '../../core/engine/backend/named-store.js';
+import { checkBoolean, checkRecordState } from '../../core/engine/backend/reply-validation.js';
 import { printable } from '../../utils/printable.js';
 import { RecordWrites } from './record-lease.js';
 
-/** A record store of the module. Logs where its records are, so that two instances can be compared. */
+/** A record store of the module. Its requests reject if the reply is not understood. */
 export class RecordBackend extends NamedStore<RecordStore> {
   readonly writes = new RecordWrites();
 
@@ -16,6 +17,23 @@ export class RecordBackend extends NamedStore<RecordStore> {
     super(name, records, (warning) => logger.warn(warning));
   }
 
+  async acquire(...args: Parameters<RecordStore['acquire']>): Promise<RecordState> {
+    return checkRecordState(this.store, 'acquire()', await this.store.acquire(...args));
+  }
+
+  async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
+    return checkBoolean(this.store, 'extend()', await this.store.extend(key, owner, lockTtl));
+  }
+
+  async complete(key: string, owner: string, content: string, retain: number): Promise<boolean> {
+    return checkBoolean(this.store, 'complete()', await this.store.complete(key, owner, content, retain));
+  }
+
+  async release(key: string, owner: string): Promise<boolean> {
+    return checkBoolean(this.store, 'release()', await this.store.release(key, owner));
+  }
+
+  /** Logs where the records are, so that two instances can be compared. */
   protected override onOpened(): void {
     this.logger.log(printable(`The record store "${this.name}" is open: ${describeStore(this.store)}.`));
   }

@@ -1,4 +1,4 @@
-import type { Clock, RecordStore, Timer } from '../../core/contract/index.js';
+import type { Clock, Timer } from '../../core/contract/index.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
 import type { DuplicateReason } from '../../core/engine/reporting/idempotency-events.js';
 import { detailOf } from '../../core/errors/index.js';
@@ -7,6 +7,7 @@ import { sleep } from '../../utils/clock.js';
 import { printable } from '../../utils/printable.js';
 import { Throttle } from '../../utils/throttle.js';
 import type { Call } from './call-queue.js';
+import type { RecordBackend } from './record-backend.js';
 import type { SealedOutcome } from './record-codec.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
@@ -78,8 +79,7 @@ export class RecordLease implements Activity {
 
   constructor(
     private readonly clock: Clock,
-    private readonly records: RecordStore,
-    private readonly writes: RecordWrites,
+    private readonly records: RecordBackend,
     private readonly key: string,
     readonly call: Call,
     private readonly listener: LeaseListener,
@@ -192,7 +192,7 @@ export class RecordLease implements Activity {
         throw error;
       });
     };
-    const complete = (): Promise<boolean> => this.writes.run(content, send);
+    const complete = (): Promise<boolean> => records.writes.run(content, send);
     this.#sentAt = undefined;
     if (await complete()) return content;
     // Either an earlier write succeeded without a reply, or the lease is lost. Equal content alone does not tell which,

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { RecordStore } from '../../core/contract/index.js';
 import type { NamedStore } from '../../core/engine/backend/named-store.js';
+import { checkBoolean, checkRecordState } from '../../core/engine/backend/reply-validation.js';
 import { detailOf, IdempotencyConflictError, isRetryable, LockUnavailableError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { chunksOf } from '../../utils/in-chunks.js';
@@ -125,11 +126,11 @@ export class RecordLookup {
     let hasDeleted = false;
     // The canonical copy goes last, so that a call that arrives meanwhile is replayed as before.
     for (const { recordKey } of copies.toReversed()) {
-      if (await this.#request(key, () => this.#records.forget(recordKey))) {
+      if (await this.#request(key, () => this.#forget(recordKey))) {
         hasDeleted = true;
         continue;
       }
-      const kept = await this.#request(key, () => this.#records.inspect(recordKey));
+      const kept = await this.#request(key, () => this.#inspect(recordKey));
       if (kept?.state === 'in-flight') throw new IdempotencyConflictError(key, 0);
       if (kept !== undefined)
         throw optionError(
@@ -138,6 +139,14 @@ export class RecordLookup {
         );
     }
     return hasDeleted;
+  }
+
+  async #inspect(recordKey: string): ReturnType<Records['inspect']> {
+    return checkRecordState(this.backend.store, 'inspect()', await this.#records.inspect(recordKey));
+  }
+
+  async #forget(recordKey: string): Promise<boolean> {
+    return checkBoolean(this.backend.store, 'forget()', await this.#records.forget(recordKey));
   }
 
   async #read(places: readonly Omit<Copy, 'stored'>[]): Promise<Copy[]> {
@@ -149,7 +158,7 @@ export class RecordLookup {
     const copies: Copy[] = [];
     for (const chunk of chunksOf(places, MAX_READS)) {
       const reads = chunk.map(async (place) => {
-        const stored = await this.#records.inspect(place.recordKey);
+        const stored = await this.#inspect(place.recordKey);
         return stored ? [{ ...place, stored }] : [];
       });
       copies.push(...(await Promise.all(reads)).flat());

@@ -3,6 +3,7 @@ import type {
   AcquireRequest,
   AcquireResult,
   LockStore,
+  RecordState,
   RenewOutcome,
   RenewRequest,
   StoreHold,
@@ -11,6 +12,7 @@ import type {
 } from '../../contract/index.js';
 
 type Unchecked<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
+type Named = Pick<LockStore, 'name'>;
 
 // These functions validate a store's replies. A malformed reply throws, so that it counts as an outage and never as
 // contention or a loss.
@@ -35,8 +37,8 @@ export async function checkedRenew(store: LockStore, requests: readonly RenewReq
   throw notUnderstood(store, 'renew()', outcomes);
 }
 
-/** Returns whether the owner still held the key or, for `forceRelease()`, whether anyone did. */
-export function checkReleased(store: LockStore, method: 'release()' | 'forceRelease()', reply: unknown): boolean {
+/** Checks the reply to a request that tells whether it has found its lease or record, such as a release. */
+export function checkBoolean(store: Named, method: string, reply: unknown): boolean {
   if (typeof reply === 'boolean') return reply;
   throw notUnderstood(store, method, reply);
 }
@@ -51,6 +53,18 @@ export async function checkedInspect(store: LockStore, key: string): Promise<Sto
   const found: unknown = await store.inspect(key);
   if (found === undefined || (typeof found === 'object' && found !== null)) return found;
   throw notUnderstood(store, 'inspect()', found);
+}
+
+/** Checks the reply of a record store. Only `inspect()` can find nothing, and only `acquire()` can grant. */
+export function checkRecordState<R extends RecordState | undefined>(
+  store: Named,
+  method: 'acquire()' | 'inspect()',
+  reply: R,
+): R {
+  const { state, fingerprint } = (reply as Unchecked<{ state: unknown; fingerprint: unknown }>) ?? {};
+  const exists = (state === 'in-flight' || state === 'completed') && typeof fingerprint === 'string';
+  if (exists || (method === 'acquire()' ? state === 'acquired' : reply === undefined)) return reply;
+  throw notUnderstood(store, method, reply);
 }
 
 function isHold(
@@ -68,6 +82,6 @@ export function isTime(value: unknown): value is number {
   return typeof value === 'number' && !Number.isNaN(value);
 }
 
-function notUnderstood({ name }: LockStore, method: string, reply: unknown): Error {
+function notUnderstood({ name }: Named, method: string, reply: unknown): Error {
   return new Error(`the reply of the ${name} store to ${method} was not understood: ${show(reply)}`);
 }

@@ -7,7 +7,7 @@ import {
   type StoreHold,
 } from '../../contract/index.js';
 import type { Backend } from '../backend/backend.js';
-import { checkedRenew, checkReleased, isTime } from '../backend/reply-validation.js';
+import { checkedRenew, checkBoolean, isTime } from '../backend/reply-validation.js';
 import type { EngineContext } from './engine-context.js';
 
 /** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
@@ -238,7 +238,7 @@ export class Lease implements Due {
     this.forget();
     this.context.pending.add();
     try {
-      return checkReleased(this.backend.store, 'release()', await this.storeHold.release());
+      return checkBoolean(this.backend.store, 'release()', await this.storeHold.release());
     } catch (error) {
       this.abandon();
       throw error;
