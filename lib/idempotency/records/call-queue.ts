@@ -1,6 +1,13 @@
-import type { Clock, RecordState, RecordWatch, Timer } from '../../core/contract/index.js';
+import {
+  leaseDeadline,
+  type Clock,
+  type RecordState,
+  type RecordWatch,
+  type Timer,
+} from '../../core/contract/index.js';
 import { afterStall, MAX_SILENCE_MS } from '../../core/deadline.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
+import { renewalTime } from '../../core/engine/holding/lease.js';
 import { RETRY_BACKOFF } from '../../core/engine/waiting/acquirer.js';
 import {
   IdempotencyConflictError,
@@ -22,11 +29,9 @@ const POLL_BACKOFF = { initial: 20, max: 250 };
 const FALLBACK_POLL_MS = 1_000;
 /** How long a call beyond `maxWaiters` waits for the store's reply. */
 const MAX_SURPLUS_WAIT_MS = 1_000;
-/** A grant whose reply has taken more than this fraction of `lockTtl` is renewed before its call starts. */
-const MAX_GRANT_AGE = 1 / 3;
 /**
- * The fraction of `lockTtl` within which that renewal must be confirmed, because the next follows a third later. A
- * lower limit would refuse every call over a slow link.
+ * The fraction of `lockTtl` within which the renewal of a slow grant must be confirmed, which leaves time for the next.
+ * A lower limit would refuse every call over a slow link.
  */
 const MAX_CONFIRMATION_AGE = 2 / 3;
 
@@ -74,7 +79,8 @@ export interface QueueContext {
 const accepts = (call: Call, fingerprint: string): boolean =>
   call.acceptsAnyFingerprint || call.fingerprint === fingerprint;
 
-type Grant = Extract<RecordState, { readonly state: 'acquired' }>;
+type Grant = Extract<RecordState, { readonly state: 'acquired' }> & { readonly validUntil: number };
+type Reply = Grant | Exclude<RecordState, { readonly state: 'acquired' }>;
 
 export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
@@ -211,16 +217,17 @@ export class CallQueue {
   }
 
   /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
-  async #acquire(waiter: QueuedCall): Promise<RecordState | undefined> {
+  async #acquire(waiter: QueuedCall): Promise<Reply | undefined> {
     const { owner, fingerprint, lockTtl, abandon } = waiter.call;
     try {
-      const sentAt = this.clock.now();
+      let validUntil = leaseDeadline(this.clock.now(), lockTtl);
       const found = await this.backend.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
       if (found.state !== 'acquired') return found;
-      const isSlow = this.clock.now() - sentAt > lockTtl * MAX_GRANT_AGE;
+      const isSlow = this.clock.now() > renewalTime(validUntil, lockTtl);
       // After a request without a reply, the lease may date from that request.
-      if (this.#waiters.has(waiter) && (isSlow || waiter.hasUnconfirmedRequest)) await this.#confirm(waiter.call);
-      return found;
+      if (this.#waiters.has(waiter) && (isSlow || waiter.hasUnconfirmedRequest))
+        validUntil = await this.#confirm(waiter.call);
+      return { validUntil, ...found };
     } catch (error) {
       waiter.hasUnconfirmedRequest ||= !isUnsent(error);
       if (this.#waiters.has(waiter)) throw error;
@@ -230,12 +237,12 @@ export class CallQueue {
     }
   }
 
-  /** Renews a lease that could expire before its first regular renewal. Rejects if it still could. */
-  async #confirm({ owner, lockTtl }: Call): Promise<void> {
-    const deadline = this.clock.now() + lockTtl * MAX_CONFIRMATION_AGE;
+  /** Renews a lease that could expire before its first regular renewal, and returns its deadline. */
+  async #confirm({ owner, lockTtl }: Call): Promise<number> {
+    const sentAt = this.clock.now();
     const isRenewed = await this.backend.extend(this.key, owner, lockTtl);
-    if (!isRenewed || this.clock.now() >= deadline)
-      throw new LockStoreError('the lease expired before it was confirmed');
+    if (isRenewed && this.clock.now() < sentAt + lockTtl * MAX_CONFIRMATION_AGE) return leaseDeadline(sentAt, lockTtl);
+    throw new LockStoreError('the lease expired before it was confirmed');
   }
 
   /** Rejects the single attempts and the surplus calls, or all waiters if a retry cannot help. */

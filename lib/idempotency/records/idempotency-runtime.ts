@@ -274,7 +274,7 @@ export class IdempotencyRuntime {
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
-    const lease = new RecordLease(this.settings.clock, backend, recordKey, call, {
+    const lease = new RecordLease(this.settings.clock, backend, recordKey, call, turn.validUntil, {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
           if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);

@@ -1,5 +1,6 @@
-import type { Clock, Timer } from '../../core/contract/index.js';
+import { leaseDeadline, type Clock, type Timer } from '../../core/contract/index.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
+import { renewalTime } from '../../core/engine/holding/lease.js';
 import type { DuplicateReason } from '../../core/engine/reporting/idempotency-events.js';
 import { detailOf } from '../../core/errors/index.js';
 import { backoff } from '../../utils/backoff.js';
@@ -82,10 +83,11 @@ export class RecordLease implements Activity {
     private readonly records: RecordBackend,
     private readonly key: string,
     readonly call: Call,
+    validUntil: number,
     private readonly listener: LeaseListener,
   ) {
-    this.#validUntil = clock.now() + call.lockTtl;
-    this.#renewAfter(call.lockTtl / 3);
+    this.#validUntil = validUntil;
+    this.#renewBefore(validUntil);
     if (call.maxHold !== Infinity) this.#maxHoldTimer = clock.after(call.maxHold, () => this.#revoke());
   }
 
@@ -220,17 +222,21 @@ export class RecordLease implements Activity {
     return (await renew()) || (this.clock.now() - start < REFUSAL_MS && renew());
   }
 
+  #renewBefore(validUntil: number): void {
+    this.#renewAfter(Math.max(0, renewalTime(validUntil, this.call.lockTtl) - this.clock.now()));
+  }
+
   #renewAfter(delay: number): void {
     if (this.#ended || this.isRevoked) return;
     const { owner, lockTtl } = this.call;
     this.#renewal?.cancel();
     this.#renewal = this.clock.after(delay, () => {
+      const validUntil = leaseDeadline(this.clock.now(), lockTtl);
       // Scheduled first, so that a request without a reply does not delay the next one.
-      this.#renewAfter(lockTtl / 3);
-      const sentAt = this.clock.now();
+      this.#renewBefore(validUntil);
       this.records.extend(this.key, owner, lockTtl).then(
         (isRenewed) => {
-          if (isRenewed) this.#validUntil = Math.max(this.#validUntil, sentAt + lockTtl);
+          if (isRenewed) this.#validUntil = Math.max(this.#validUntil, validUntil);
           // A renewal also finds no lease if the call's own completion or release has overtaken it.
           else if (!this.#isSettling) this.#onLost();
         },

@@ -9,6 +9,7 @@ import {
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
+import { watchEvents } from '../../support/idempotency-events.js';
 import { block, elapse, nextTurn } from '../../support/time.js';
 import { inRealTime, useVirtualTime } from '../../support/virtual-time.js';
 
@@ -131,6 +132,64 @@ describe('a grant whose reply is slow', () => {
   ])('runs its call if every round trip takes %d of lockTtl, after %d renewals', async (fraction, renewals) => {
     const { idempotency, renewal } = await startWithReplies(() => fraction * LOCK_TTL_MS);
     expect(await idempotency.run('k', () => renewal.mock.calls.length)).toBe(renewals);
+  });
+
+  it('counts from its request: its first renewal, and its loss if no renewal succeeds', async () => {
+    const { idempotency, renewal } = await startWithReplies(() => 0.3 * LOCK_TTL_MS);
+    renewal.mockRejectedValue(new Error('no reply'));
+    const events = watchEvents(idempotency);
+    const seen = await idempotency.run('k', async () => {
+      await elapse(0.05 * LOCK_TTL_MS);
+      const renewals = renewal.mock.calls.length;
+      await elapse(0.7 * LOCK_TTL_MS);
+      return [renewals, ...events];
+    });
+    expect(seen).toEqual([1, 'possibleDuplicate: leaseLost']);
+  });
+});
+
+describe('a reply that is not understood', () => {
+  it.each([
+    undefined,
+    null,
+    'OK',
+    { state: 'pending', fingerprint: '' },
+    { state: 'in-flight' },
+    { state: 'completed' },
+  ])('to an acquisition is an outage, and what it took is given back: %j', async (reply) => {
+    const records = memoryRecords();
+    const acquire = records.acquire.bind(records);
+    jest.spyOn(records, 'acquire').mockImplementationOnce((...args) => acquire(...args).then(() => reply as never));
+    const { idempotency } = await start({ records, wait: 0 });
+    expect(await caught(idempotency.run('k', () => 'first'))).toMatchObject({
+      code: 'LOCK_UNAVAILABLE',
+      detail: expect.stringContaining('was not understood'),
+    });
+    await nextTurn();
+    expect(await idempotency.run('k', () => 'next')).toBe('next');
+  });
+
+  it.each([
+    ['extend', undefined],
+    ['complete', 'queued'],
+    ['release', undefined],
+  ] as const)('to %s() is neither a loss nor a success', async (method, reply) => {
+    const records = memoryRecords();
+    jest.spyOn(records, method).mockResolvedValueOnce(reply as never);
+    const { idempotency } = await start({ records, lockTtl: '3s', storeIf: () => method !== 'release' });
+    const events = watchEvents(idempotency);
+    await idempotency.run('k', () => elapse(2_000));
+    await elapse(100);
+    const state = (await idempotency.inspect('k'))?.state;
+    expect([events, state]).toEqual([['executed'], method === 'release' ? undefined : 'completed']);
+  });
+
+  it.each(['inspect', 'forget'] as const)('to %s() is an outage', async (method) => {
+    const records = memoryRecords();
+    const { idempotency } = await start({ records });
+    await idempotency.run('k', () => 1);
+    jest.spyOn(records, method).mockResolvedValue('OK' as never);
+    expect(await caught(idempotency.forget('k'))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
   });
 });
 

@@ -10,8 +10,6 @@ import type { Backend } from '../backend/backend.js';
 import { checkedRenew, checkBoolean, isTime } from '../backend/reply-validation.js';
 import type { EngineContext } from './engine-context.js';
 
-/** The fraction of the ttl that remains at the first renewal attempt. It leaves time for retries. */
-const RENEW_WHEN_LEFT = 2 / 3;
 /** Renewals that are due within this fraction of the ttl are sent in one batch. */
 const BATCH_WINDOW = 1 / 30;
 /** The minimum pause between two renewals, as a fraction of the ttl. */
@@ -20,6 +18,9 @@ const RETRY_AFTER = 1 / 6;
 const RETENTION_MARGIN_MS = 500;
 
 const GONE = 'its store no longer has it';
+
+/** Returns when to renew a lease, of a lock or of a record. Two thirds of its ttl are then left for retries. */
+export const renewalTime = (validUntil: number, ttl: number): number => validUntil - ttl * (2 / 3);
 
 export interface Renewal {
   readonly outcome: RenewOutcome;
@@ -137,7 +138,7 @@ export class Lease implements Due {
     const isNeeded = this.#autoRenew || this.#worstCaseExpiry < this.#promisedUntil;
     if (!isNeeded || this.#ended || !this.isRenewable || this.#renewal !== undefined) return Infinity;
     const window = this.#reliableTtl * BATCH_WINDOW;
-    const due = this.validUntil - this.#reliableTtl * RENEW_WHEN_LEFT;
+    const due = renewalTime(this.validUntil, this.#reliableTtl);
     const pause = Math.min(this.#reliableTtl, this.#confirmedTtl) * RETRY_AFTER;
     return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + pause);
   }
