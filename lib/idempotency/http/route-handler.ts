@@ -1,6 +1,7 @@
 // Records and replays a route handler, whose outcome is its HTTP response.
 import { HttpException } from '@nestjs/common';
 import { isLockError } from '../../core/errors/index.js';
+import { property } from '../../core/keys/parameters.js';
 import { RequestAbandoned, type CurrentRequest } from '../../nest/interceptors/current-request.js';
 import { abandonForDiscardedBody } from '../../nest/interceptors/handler-log.js';
 import { hasSentError, watchRequestBody } from '../../nest/interceptors/transports.js';
@@ -231,7 +232,9 @@ function endingOf(
   if (isCompleted && 'error' in outcome && !byHandler) return 'late-failure';
   if (isCompleted || !('error' in outcome)) return isRefusalStatus(status) ? 'refusal' : 'success';
   const { error } = outcome;
-  // The status of an application's own error is known only from its filter.
-  const statusOfError = error instanceof HttpException ? error.getStatus() : status;
-  return !isLockError(error) && isRefusalStatus(statusOfError) ? 'refusal' : 'failure';
+  if (error instanceof HttpException)
+    return !isLockError(error) && isRefusalStatus(error.getStatus()) ? 'refusal' : 'failure';
+  // A filter can choose a status for any other error. One that the error has brought along is that of another service.
+  const isChosen = !isLockError(error) && property(error, 'statusCode') !== status;
+  return isChosen && isRefusalStatus(status) ? 'refusal' : 'failure';
 }

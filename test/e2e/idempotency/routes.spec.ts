@@ -88,6 +88,15 @@ class Payments {
   @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async noContent() {}
 
+  @Post('provider')
+  @Idempotent(header('Idempotency-Key', { scope: 'global' }))
+  async provider() {
+    // Nest responds with the status of such an error. Before version 12, `statusCode` is enough.
+    if ((runs += 1) === 1)
+      throw Object.assign(new Error('No such customer'), { statusCode: 404, status: 404, expose: true });
+    return { run: runs };
+  }
+
   @Post('broken')
   @Idempotent(header('Idempotency-Key', { scope: 'global' }))
   async broken() {
@@ -186,6 +195,10 @@ slowAfterFirst(describe, http1Platforms)('on %s', (_, { adapter }) => {
       const names = ['idempotent-replayed', 'content-length', 'transfer-encoding'];
       expect(names.map((name) => headers.get(name))).toEqual([replayed, length, null]);
     }
+  });
+
+  it("does not record a 4xx status that Nest has copied from another library's error", async () => {
+    expect([(await post('provider')).status, (await post('provider')).body]).toEqual([404, { run: 2 }]);
   });
 
   it('reruns a handler that failed, including for a waiting request', async () => {
