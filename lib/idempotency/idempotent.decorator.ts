@@ -146,8 +146,7 @@ export function Idempotent(key: false): MethodDecorator;
  * A key that reads a header must also identify the client, or one client could send the key of another. The start-up
  * checks that, but cannot see custom parameter decorators, services, or the properties that a key function reads.
  *
- * A UUID or an ObjectId is one key in upper and in lower case. One in upper case takes two records, because 0.1.0 looks
- * for it under that spelling.
+ * A UUID or an ObjectId is one key in upper and in lower case.
  *
  * On a route, a request receives status 400 if a value of its key is missing, an unsafe integer or too long. It
  * receives 500 if a key, scope or fingerprint function throws, so check the input in a guard or a pipe, or read it with

@@ -121,9 +121,9 @@ const enclosingCalls = new AsyncContext<
  * and commit the others. A `LockContendedError` from a lock inside the callback needs a rollback, because the callback
  * may have written. Acquire such locks before the first write.
  *
- * Each key holds a database lock until the transaction ends. On PostgreSQL, that is an advisory lock, or two if the key
- * has an ID in upper case. The server has room for a few thousand, so commit many keys in batches, such as of 100. All
- * schemas share these locks, so put the tenant into the key even if it has its own schema.
+ * Each key holds a database lock until the transaction ends. On PostgreSQL, that is an advisory lock. The server has
+ * room for a few thousand, so commit many keys in batches, such as of 100. All schemas share these locks, so put the
+ * tenant into the key even if it has its own schema.
  *
  * On MySQL and MariaDB, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back;
  * retry, as after any deadlock. To tell one transaction from the next, a call runs `SHOW SESSION STATUS`, and assigns
@@ -230,26 +230,14 @@ async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>):
   }
 }
 
-/**
- * A key that is not canonical has two rows. The canonical one is shared by all spellings. The one as spelled is where
- * 0.1.0 locks, reads and writes.
- */
 async function replayOrRun<T>(
   table: OnceTable,
   call: OnceCall<T>,
   body: () => T | Promise<T>,
 ): Promise<OnceResult<T, unknown>> {
-  const spellings = new Set([call.key, canonicalKey(call.key)]);
-  let waited = 0;
-  for (const spelling of spellings) {
-    const start = performance.now();
-    const found = await table.read(spelling, waited);
-    if (found !== undefined) return { first: false, result: await replay(found, call) };
-    waited += performance.now() - start;
-  }
-  const write = async (stored: string): Promise<void> => {
-    for (const spelling of spellings) await table.write(spelling, stored);
-  };
+  const found = await table.read(call.key);
+  if (found !== undefined) return { first: false, result: await replay(found, call) };
+  const write = (stored: string): Promise<unknown> => table.write(canonicalKey(call.key), stored);
   const result = await body();
   await deferErrors(result, writeResult(write, result, call));
   return { first: true, result };

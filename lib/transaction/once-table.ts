@@ -1,5 +1,6 @@
 // Locks, reads and writes the rows of onceInTransaction() on each database.
 import { detailOf, LockContendedError, LockUnavailableError } from '../core/errors/index.js';
+import { canonicalKey } from '../core/keys/index.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
 import { keyHash, readableKey } from '../sql-access/key-hash.js';
 import { saysTransactionEnded, serverError, sqliteSays } from '../sql-access/library-errors.js';
@@ -22,11 +23,10 @@ export interface OnceTable {
   /** Whether `read()` takes long enough to notice a rollback that the caller is about to send. */
   readonly detectsRollback: boolean;
   /**
-   * Locks the row of a key, and returns its stored result, if any.
-   *
-   * @param waited how much of its `wait` the call has used, in ms
+   * Locks the row of a key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of the
+   * key as it is spelled.
    */
-  read(key: string, waited: number): Promise<string | undefined>;
+  read(key: string): Promise<string | undefined>;
   write(key: string, stored: string): Promise<unknown>;
 }
 
@@ -44,7 +44,8 @@ interface TableSettings {
  */
 interface RecordStatements {
   reserve(table: string, id: string, key: string, ms: number): string;
-  read(table: string, id: string): string;
+  /** @param formerId another row to read, which has not been reserved */
+  read(table: string, id: string, formerId: string): string;
   write(table: string, id: string, result: string, ms: number): string;
 }
 
@@ -55,8 +56,9 @@ const POSTGRES: RecordStatements = {
     `INSERT INTO ${table} (id, key, result, expires_at)
      VALUES (decode('${id}', 'hex'), ${displayText(`'${key}'`)}, '', clock_timestamp())
      ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false`,
-  read: (table, id) =>
-    `SELECT result FROM ${table} WHERE id = decode('${id}', 'hex') AND result <> '' AND expires_at > clock_timestamp()`,
+  read: (table, id, formerId) =>
+    `SELECT result FROM ${table} WHERE id IN (decode('${id}', 'hex'), decode('${formerId}', 'hex'))
+     AND result <> '' AND expires_at > clock_timestamp()`,
   write: (table, id, result, ms) =>
     `UPDATE ${table} SET result = '${result}', expires_at = clock_timestamp() + ${ms} * interval '1 millisecond'
      WHERE id = decode('${id}', 'hex')`,
@@ -93,18 +95,26 @@ export async function serverTable(
 ): Promise<OnceTable> {
   const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
   const idOf = (key: string): string => keyHash(key).toString('hex');
+  const lockAndRead = async (key: string, spelled: string, wait: number): Promise<string | undefined> => {
+    const id = idOf(key);
+    await lockInSession(session, `once:${key}`, { ...settings, wait });
+    // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
+    const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
+    await reserve(() => session.execute(insert), key);
+    const [row] = rowsOf(await session.query(sql.read(table, id, idOf(spelled))), CALL_SITE);
+    return row && readResult(row, key);
+  };
   return {
     transaction: await identifyTransaction(session, subject, settings),
     name: table,
     detectsRollback: true,
-    async read(key, waited) {
-      const id = idOf(key);
-      await lockInSession(session, `once:${key}`, { ...settings, wait: Math.max(0, settings.wait - waited) });
-      // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
-      const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
-      await reserve(() => session.execute(insert), key);
-      const [row] = rowsOf(await session.query(sql.read(table, id)), CALL_SITE);
-      return row && readResult(row, key);
+    async read(spelled) {
+      const key = canonicalKey(spelled);
+      if (sql === POSTGRES || key === spelled) return lockAndRead(key, spelled, settings.wait);
+      // MySQL cannot read a row that is not reserved: that would either lock a gap, or start the snapshot.
+      const deadline = performance.now() + settings.wait;
+      const former = await lockAndRead(spelled, spelled, settings.wait);
+      return former ?? lockAndRead(key, key, Math.max(0, deadline - performance.now()));
     },
     write: (key, stored) => session.execute(sql.write(table, idOf(key), stored, retain)),
   };
@@ -150,7 +160,8 @@ export function sqliteTable(tx: SqlClient, { table, retain }: TableSettings): On
     transaction: `sqlite:${id}`,
     name: table,
     detectsRollback: false,
-    async read(key) {
+    async read(spelled) {
+      const key = canonicalKey(spelled);
       // Checked again, because a synchronous transaction callback has committed by now.
       if (!transactionOf(tx, CALL_SITE).isKnownOpen) await requireTransaction(session, key);
       const start = performance.now();
@@ -164,8 +175,8 @@ export function sqliteTable(tx: SqlClient, { table, retain }: TableSettings): On
         if (!sqliteSays(error, 'is locked')) throw error;
         throw new LockContendedError({ key, waited: performance.now() - start });
       }
-      const sql = `SELECT result FROM ${table} WHERE key = ? AND result <> '' AND expires_at > ?`;
-      const [row] = rowsOf(await session.query(sql, [key, Date.now()]), CALL_SITE);
+      const sql = `SELECT result FROM ${table} WHERE key IN (?, ?) AND result <> '' AND expires_at > ?`;
+      const [row] = rowsOf(await session.query(sql, [key, spelled, Date.now()]), CALL_SITE);
       return row && readText(row['result'], 'result');
     },
     write: (key, stored) =>

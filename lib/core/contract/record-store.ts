@@ -74,7 +74,7 @@ export interface RecordStore {
   /**
    * Returns the unexpired record of `key` as {@link acquire} would, but changes nothing. Only
    * `IdempotencyService.inspect()` and `forget()` need this method and the next, and throw `LockOptionsError` without
-   * them.
+   * them. It also saves a request in the first call for a key that is not canonical.
    */
   inspect?(key: string): Promise<Exclude<RecordState, { readonly state: 'acquired' }> | undefined>;
   /**

@@ -48,8 +48,7 @@ const RULES = {
  * `fingerprint: () => null`, or a redelivery with a new timestamp in its body is refused with status 422.
  *
  * A key has at most 255 printable ASCII characters, and at most 2,048 together with its route and scope. It is the same
- * key if it is sent in double quotes, or twice. Such a request takes a second record, because 0.1.0 looks for it as it
- * was sent.
+ * key if it is sent in double quotes, or twice.
  *
  * Each route has its own keys, by method, declared path, versions, host and Fastify constraints. After a deploy that
  * adds a version, or renames `:id` to `:orderId`, a retry of an earlier request runs the method again.

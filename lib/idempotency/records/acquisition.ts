@@ -66,20 +66,6 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
   };
 }
 
-/** Returns an acquisition that also ends `copy`, with the same outcome. */
-export function withCopy(acquisition: Acquisition, copy: Acquisition): Acquisition {
-  return {
-    ...acquisition,
-    prepare: (outcome) => {
-      const writes = [acquisition.prepare(outcome), copy.prepare(outcome)];
-      return async () => (await Promise.all(writes.map((write) => write())))[0];
-    },
-    release: async () => {
-      await Promise.all([acquisition.release(), copy.release()]);
-    },
-  };
-}
-
 /** @throws TypeError if `storeIf` returns nothing or a promise, which would count as false or true */
 function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
   const decision = storeIf(outcome);

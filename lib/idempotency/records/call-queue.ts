@@ -45,6 +45,8 @@ export type Cancellation = (cancel: (reason: unknown) => void) => () => void;
 export interface Call {
   /** The key for error messages. */
   readonly key: string;
+  /** The key in the store as it was spelled, if that is not canonical. 0.1.0 has kept the record there. */
+  readonly formerKey: string | undefined;
   readonly owner: string;
   readonly fingerprint: string;
   /** Whether the call waits for a record with any fingerprint, because only its content tells whether they match. */
@@ -80,11 +82,14 @@ const accepts = (call: Call, fingerprint: string): boolean =>
   call.acceptsAnyFingerprint || call.fingerprint === fingerprint;
 
 type Grant = Extract<RecordState, { readonly state: 'acquired' }> & { readonly validUntil: number };
-type Reply = Grant | Exclude<RecordState, { readonly state: 'acquired' }>;
+type Found = Exclude<RecordState, { readonly state: 'acquired' }> & {
+  /** The key of the record, if that is not the queue's. */
+  readonly key?: string;
+};
 
 export type Turn =
   /** The call holds the lease, and calls `end` to admit the next one. */
-  (Grant & { readonly end: () => void }) | Extract<RecordState, { readonly state: 'completed' }>;
+  (Grant & { readonly end: () => void }) | Extract<Found, { readonly state: 'completed' }>;
 
 interface QueuedCall extends Activity {
   readonly call: Call;
@@ -217,19 +222,26 @@ export class CallQueue {
   }
 
   /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
-  async #acquire(waiter: QueuedCall): Promise<Reply | undefined> {
-    const { owner, fingerprint, lockTtl, abandon } = waiter.call;
+  async #acquire(waiter: QueuedCall): Promise<Grant | Found | undefined> {
+    const { formerKey, owner, fingerprint, lockTtl, abandon } = waiter.call;
+    let isGranted = false;
     try {
       let validUntil = leaseDeadline(this.clock.now(), lockTtl);
       const found = await this.backend.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
       if (found.state !== 'acquired') return found;
+      isGranted = true;
+      const former = formerKey === undefined ? undefined : await this.backend.read(formerKey, owner, lockTtl);
+      if (former !== undefined) {
+        await this.backend.release(this.key, owner);
+        return { ...former, key: formerKey as string };
+      }
       const isSlow = this.clock.now() > renewalTime(validUntil, lockTtl);
       // After a request without a reply, the lease may date from that request.
       if (this.#waiters.has(waiter) && (isSlow || waiter.hasUnconfirmedRequest))
         validUntil = await this.#confirm(waiter.call);
       return { validUntil, ...found };
     } catch (error) {
-      waiter.hasUnconfirmedRequest ||= !isUnsent(error);
+      waiter.hasUnconfirmedRequest ||= isGranted || !isUnsent(error);
       if (this.#waiters.has(waiter)) throw error;
       if (waiter.hasUnconfirmedRequest) abandon();
       if (waiter.isCancelled) waiter.call.onUnanswered(error);

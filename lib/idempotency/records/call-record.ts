@@ -71,10 +71,14 @@ export class CallRecord {
   }
 
   /** @throws IdempotencyMismatchError if the record is that of another request */
-  outcomeFor(reply: { readonly fingerprint: string; readonly response: unknown }): StoredOutcome {
+  outcomeFor(reply: {
+    readonly fingerprint: string;
+    readonly response: unknown;
+    readonly key?: string;
+  }): StoredOutcome {
     const { key, callSite, equivalent, origin = {} } = this.call;
     const { fingerprint, response } = reply;
-    const content = responses.get(reply) ?? this.#decode(response);
+    const content = responses.get(reply) ?? this.#decode(response, reply.key);
     if (content.kind === 'response') responses.set(reply, content);
     const isEquivalent = equivalent !== undefined && equivalent === (content.equivalent ?? fingerprint);
     if (fingerprint !== this.call.fingerprint && !isEquivalent) throw new IdempotencyMismatchError(key);
@@ -96,9 +100,9 @@ export class CallRecord {
   }
 
   /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
-  #decode(content: unknown): RecordContent {
+  #decode(content: unknown, key = this.key): RecordContent {
     try {
-      return this.context.codec.decode(content, this.key);
+      return this.context.codec.decode(content, key);
     } catch (error) {
       const reason = `its record cannot be read: ${(error as Error).message}`;
       this.context.logger.warn(`${this.subject}: a repeated call has failed, because ${printable(reason)}`);

@@ -38,13 +38,13 @@ import {
   DEFAULT_STORE,
   readCallOptions,
   withStoreDefaults,
-  type ResolvedCallSettings,
   type IdempotencyOptions,
+  type ResolvedCallSettings,
   type IdempotencySettings,
 } from '../idempotency-options.js';
 import { OperationNames } from '../identity/operation.js';
 import { recordKeyOf } from '../identity/record-key.js';
-import { acquisitionOf, withCopy, type Acquisition } from './acquisition.js';
+import { acquisitionOf, type Acquisition } from './acquisition.js';
 import { CallQueue, type Call, type QueueContext } from './call-queue.js';
 import { CallRecord, type RecordContext } from './call-record.js';
 import type { IdempotentCall } from './idempotent-call.js';
@@ -58,14 +58,13 @@ import { RunningCalls } from './running-calls.js';
 /** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
-/** A call that asks for a record. */
+/** Where a call asks for its record. */
 interface RecordRequest {
-  /** The same for all spellings of the key. */
+  /** Identifies the store and the key. */
   readonly id: string;
-  readonly call: IdempotentCall;
+  readonly recordKey: string;
   readonly backend: RecordBackend;
   readonly settings: ResolvedCallSettings;
-  readonly reportDuplicate: (reason: DuplicateReason) => void;
 }
 
 const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): IdempotencyEventSubject => ({
@@ -189,50 +188,33 @@ export class IdempotencyRuntime {
    * if that wait fails.
    */
   async acquire(call: IdempotentCall): Promise<Acquisition | StoredOutcome> {
-    const { clock } = this.settings;
     const given = readCallOptions(this.settings, call.options, call.callSite);
     const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
     const settings = withStoreDefaults(given, backend.store, call.minDefaultWait);
-    const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
-    const id = JSON.stringify([backend.name, this.recordKeyOf(call.operation, key)]);
+    const recordKey = this.recordKeyOf(call.operation, canonicalKey(call.key));
+    const id = JSON.stringify([backend.name, recordKey]);
     this.running.refuseNested(id, call);
-    let hasReported = false;
-    const reportDuplicate = (reason: DuplicateReason): void => {
-      if (!hasReported) this.events.emit('possibleDuplicate', { ...subjectOf(call), reason });
-      hasReported = true;
-    };
-    const request = { id, call, backend, settings, reportDuplicate };
-    const start = clock.now();
-    let copy: Acquisition | undefined;
     try {
-      // 0.1.0 knows only the key as it was sent, so that has a record too. The canonical key is always the last one,
-      // which prevents a deadlock.
-      const first = await this.acquireRecord(sentKey, request);
-      if (sentKey === key || first.kind !== 'acquired') return first;
-      copy = first;
-      const wait = Math.max(0, settings.wait - (clock.now() - start));
-      const found = await this.acquireRecord(key, { ...request, settings: { ...settings, wait } });
-      if (found.kind === 'acquired') return withCopy(found, copy);
-      await copy.release();
-      return found;
+      return await this.acquireRecord(call, { id, recordKey, backend, settings });
     } catch (error) {
-      void copy?.release();
       this.report(outcomeOfFailedWait(error, call.options.signal), call);
       throw error;
     }
   }
 
-  private async acquireRecord(spelling: string, request: RecordRequest): Promise<Acquisition | StoredOutcome> {
-    const { id, call: idempotentCall, backend, settings, reportDuplicate } = request;
-    const { key, fingerprint, options, execute } = idempotentCall;
+  private async acquireRecord(
+    idempotentCall: IdempotentCall,
+    { id, recordKey, backend, settings }: RecordRequest,
+  ): Promise<Acquisition | StoredOutcome> {
+    const { key, sentKey = key, operation, fingerprint, options, execute } = idempotentCall;
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf } = settings;
-    const recordKey = this.recordKeyOf(idempotentCall.operation, spelling);
     const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
     const records = backend.store;
     const { signal } = options;
     const owner = ownerToken();
     const call: Call = {
       key,
+      formerKey: sentKey === canonicalKey(key) ? undefined : this.recordKeyOf(operation, sentKey),
       owner,
       fingerprint,
       acceptsAnyFingerprint: idempotentCall.equivalent !== undefined,
@@ -262,9 +244,15 @@ export class IdempotencyRuntime {
     if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
     signal?.throwIfAborted();
     if (this.closing.signal.aborted) throw new LockShutdownError(key);
-    const turn = await this.queueFor(backend, recordKey).join(call);
+    const createQueue = () => new CallQueue(this.queueContext, backend, recordKey, () => void this.queues.delete(id));
+    const turn = await this.queues.getOrInsertComputed(id, createQueue).join(call);
     if (turn.state === 'completed') return record.outcomeFor(turn);
 
+    let hasReported = false;
+    const reportDuplicate = (reason: DuplicateReason): void => {
+      if (!hasReported) this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
+      hasReported = true;
+    };
     if (turn.isTakeover) {
       this.logger.warn(
         `${record.subject}: an earlier call has not ended, as after a crash, so its work may be repeated.`,
@@ -367,12 +355,6 @@ export class IdempotencyRuntime {
       await records.release(key, owner);
     };
     return this.cleanables.getOrInsert(records, { store: { abandon, guarantees: { expiry: 'lease' } } });
-  }
-
-  private queueFor(backend: RecordBackend, key: string): CallQueue {
-    const id = JSON.stringify([backend.name, key]);
-    const onEmpty = (): void => void this.queues.delete(id);
-    return this.queues.getOrInsertComputed(id, () => new CallQueue(this.queueContext, backend, key, onEmpty));
   }
 }
 

@@ -21,6 +21,15 @@ export class RecordBackend extends NamedStore<RecordStore> {
     return checkRecordState(this.store, 'acquire()', await this.store.acquire(...args));
   }
 
+  /** Returns the record of a key, if any. A store without `inspect()` shows it only to an acquisition. */
+  async read(key: string, owner: string, lockTtl: number): ReturnType<NonNullable<RecordStore['inspect']>> {
+    if (this.store.inspect) return checkRecordState(this.store, 'inspect()', await this.store.inspect(key));
+    const found = await this.acquire(key, owner, '', lockTtl);
+    if (found.state !== 'acquired') return found;
+    await this.release(key, owner);
+    return undefined;
+  }
+
   async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
     return checkBoolean(this.store, 'extend()', await this.store.extend(key, owner, lockTtl));
   }

@@ -1,13 +1,15 @@
 // One key, however a client spells it.
-import { afterEach, describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Body, Controller, Param, Post, type INestApplication } from '@nestjs/common';
 import type { AbstractHttpAdapter } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { once } from 'node:events';
 import { request, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
+import { LockStoreError } from '../../../lib/core/errors/index.js';
 import { header, IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
+import { serialize } from '../../../lib/utils/serialization/serialize.js';
 import { failureOf } from '../../support/failure.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { watchEvents } from '../../support/idempotency-events.js';
@@ -48,9 +50,9 @@ class Orders {
   }
 }
 
-async function start(adapter?: AbstractHttpAdapter) {
+async function start(adapter?: AbstractHttpAdapter, records = memoryRecords()) {
   runs = 0;
-  const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const imports = [IdempotencyModule.forRoot({ records })];
   const module = Test.createTestingModule({ imports, controllers: [Orders] }).setLogger(silent);
   app = (await module.compile()).createNestApplication(adapter!);
   const url = await listen(app);
@@ -136,8 +138,8 @@ describe.each(http1Platforms)('on %s', (_, { adapter }) => {
 });
 
 describe('run() with an ID in upper case', () => {
-  async function service() {
-    await start();
+  async function service(records = memoryRecords()) {
+    await start(undefined, records);
     const idempotency = app.get(IdempotencyService);
     return { idempotency, events: watchEvents(idempotency) };
   }
@@ -155,7 +157,48 @@ describe('run() with an ID in upper case', () => {
     expect(events).toEqual(['conflict', 'executed', 'replayed']);
   });
 
-  it('frees both spellings after a failure', async () => {
+  it('writes one record, and replays it with one request', async () => {
+    const records = memoryRecords();
+    const spies = (['acquire', 'inspect', 'complete'] as const).map((method) => jest.spyOn(records, method));
+    const { idempotency } = await service(records);
+    for (const _ of [1, 2]) await idempotency.run(upper(UUID), () => 'first');
+    expect(spies.map(({ mock }) => mock.calls.map(([key]) => key))).toEqual([[UUID, UUID], [upper(UUID)], [UUID]]);
+  });
+
+  describe.each([
+    ['inspect()', {}],
+    ['only the required methods', { inspect: undefined }],
+  ])('with a record of 0.1.0 in a store with %s', (_, methods) => {
+    it('waits for its call, replays it, and leaves no lease', async () => {
+      const records = Object.assign(memoryRecords(), methods);
+      const { idempotency } = await service(records);
+      await records.acquire(upper(UUID), 'old', '', 60_000);
+      const impatient = await failureOf(idempotency.run(upper(UUID), { wait: 0 }, () => 'again'));
+      const repeat = idempotency.run(upper(UUID), () => 'again');
+      const outcome = `plain.${serialize({ kind: 'result', data: 'old' }).toString('base64')}`;
+      await records.complete(upper(UUID), 'old', outcome, 60_000);
+      expect([impatient.code, await repeat]).toEqual(['IDEMPOTENCY_CONFLICT', 'old']);
+      expect(await records.acquire(UUID, 'probe', '', 100)).toMatchObject({ state: 'acquired' });
+    });
+
+    it('runs once that has expired, and leaves nothing under its spelling', async () => {
+      const records = Object.assign(memoryRecords(), methods);
+      const { idempotency } = await service(records);
+      expect(await idempotency.run(upper(UUID), () => 'new')).toBe('new');
+      expect(await records.acquire(upper(UUID), 'probe', '', 100)).toMatchObject({ state: 'acquired' });
+    });
+  });
+
+  it('does not run, and frees its key, if the other spelling cannot be read', async () => {
+    const records = memoryRecords();
+    const { idempotency } = await service(records);
+    jest.spyOn(records, 'inspect').mockRejectedValueOnce(new LockStoreError('no connection', { unsent: true }));
+    expect((await failureOf(idempotency.run(upper(UUID), { wait: 0 }, () => 'first'))).code).toBe('LOCK_UNAVAILABLE');
+    await nextTurn();
+    expect(await idempotency.run(UUID, { wait: 0 }, () => 'next')).toBe('next');
+  });
+
+  it('frees its key after a failure', async () => {
     const { idempotency } = await service();
     await expect(idempotency.run(upper(UUID), () => Promise.reject(new Error('down')))).rejects.toThrow('down');
     expect(await idempotency.run(upper(UUID), { wait: 0 }, () => 'again')).toBe('again');

@@ -38,20 +38,22 @@ export function onceRecords(dialect: keyof typeof SQL, connect: () => Promise<Co
       expect(await waiting).toEqual({ first: false, result: 'paid' });
     });
 
-    it('has one wait for both spellings of its key', async () => {
-      const [key, third] = [`a${randomUUID().slice(1)}`, await connect()];
-      await Promise.all([mine, other, third].map((each) => each.sql('BEGIN')));
-      await onceInTransaction(other.tx(), key, () => 'paid');
-      // This transaction is left with only the lock of the upper case.
-      await onceInTransaction(third.tx(), key.toUpperCase(), { wait: 0 }, jest.fn()).catch(() => undefined);
-      const failure = onceInTransaction(mine.tx(), key.toUpperCase(), { wait: '3s' }, jest.fn()).catch(
-        (error: unknown) => error,
-      );
-      await sleep(2_000);
-      await third.sql('ROLLBACK');
-      expect(await failure).toMatchObject({ code: 'LOCK_CONTENDED', key: `once:${key}` });
-      expect(((await failure) as { waited: number }).waited).toBeLessThan(2_900);
-    });
+    // Only MySQL locks both.
+    if (dialect === 'mysql')
+      it('has one wait for both spellings of its key', async () => {
+        const [key, third] = [`a${randomUUID().slice(1)}`, await connect()];
+        await Promise.all([mine, other, third].map((each) => each.sql('BEGIN')));
+        await onceInTransaction(other.tx(), key, () => 'paid');
+        // This transaction is left with only the lock of the upper case.
+        await onceInTransaction(third.tx(), key.toUpperCase(), { wait: 0 }, jest.fn()).catch(() => undefined);
+        const failure = onceInTransaction(mine.tx(), key.toUpperCase(), { wait: '3s' }, jest.fn()).catch(
+          (error: unknown) => error,
+        );
+        await sleep(2_000);
+        await third.sql('ROLLBACK');
+        expect(await failure).toMatchObject({ code: 'LOCK_CONTENDED', key: `once:${key}` });
+        expect(((await failure) as { waited: number }).waited).toBeLessThan(2_900);
+      });
 
     it('belongs to one key, compared byte by byte', async () => {
       const base = `key:${randomUUID()}`;

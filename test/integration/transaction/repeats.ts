@@ -18,20 +18,24 @@ export function onceRepeats(connection: () => Connection): void {
     }
     const mustNotRun = () => Promise.reject(new Error('the callback has run again'));
     const countRows = async () =>
-      Number((await connection().sql('SELECT COUNT(*) AS total FROM distributed_lock_once'))[0]!['total']);
+      Number(
+        (await connection().sql('SELECT COUNT(*) AS total FROM distributed_lock_once WHERE length(result) > 0'))[0]![
+          'total'
+        ],
+      );
 
     const upper = (id: string) => `${id.slice(0, -1).toUpperCase()}F`;
     const mixed = (id: string) => `${id.slice(0, -1)}F`;
     const lower = (id: string) => `${id.slice(0, -1)}f`;
 
     it.each([
-      ['upper', 'lower', upper, lower, 2],
-      ['lower', 'upper', lower, upper, 1],
-      ['upper', 'mixed', upper, mixed, 2],
-    ])('with a UUID in %s and then in %s case is replayed', async (_, __, first, second, rows) => {
+      ['upper', 'lower', upper, lower],
+      ['lower', 'upper', lower, upper],
+      ['upper', 'mixed', upper, mixed],
+    ])('with a UUID in %s and then in %s case is replayed', async (_, __, first, second) => {
       const [id, before] = [`a${randomUUID().slice(1)}`, await countRows()];
       expect(await once(first(id), () => 'paid')).toEqual({ first: true, result: 'paid' });
-      expect(await countRows()).toBe(before + rows);
+      expect(await countRows()).toBe(before + 1);
       expect(await once(second(id), mustNotRun)).toEqual({ first: false, result: 'paid' });
     });
 

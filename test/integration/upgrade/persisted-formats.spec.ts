@@ -399,7 +399,6 @@ it('the fingerprint and the spellings of a record of onceInTransaction()', async
   await onceInTransaction(database, 'payment:7', { fingerprint }, () => ({ paid: 7 }));
   await onceInTransaction(database, 'payment:8', { fingerprint, maxSize: 1 }, () => ({ paid: 7 }));
   expect(database.prepare('SELECT key, result FROM distributed_lock_once ORDER BY key').raw().all()).toEqual([
-    ['payment:65F1A2B3C4D5E6F7A8B9C0DE', '/w9vIgRwYWlkSQ57AQ=='],
     ['payment:65f1a2b3c4d5e6f7a8b9c0de', '/w9vIgRwYWlkSQ57AQ=='],
     ['payment:7', '/w9vIgRwYWlkSQ57AQ==.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
     ['payment:8', '-.d1224fc0bda40d986e663d6dee0eab3be5aa094af72aee52d4a5f97d0f5baa28'],
