@@ -5,6 +5,7 @@ import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/calls/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {
+  DEFAULT_TTL_MS,
   fallsBackToDefault,
   hasMethod,
   isObject,
@@ -48,8 +49,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly retain?: Duration;
   /**
    * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
-   * blocks the key. Default: 20 s, or more on a store whose failover needs it: 70 s on Redis Sentinel and Cluster, and
-   * 60 s on MongoDB.
+   * blocks the key. Default: the `ttl` of a lock, which is 30 s, or 70 s on Redis Sentinel and Cluster, and 60 s on
+   * MongoDB.
    *
    * No call starts while a round trip to the store takes two thirds of it or more. On a SQL store, a call that waits
    * over a third of it for a connection needs another statement, to renew its lease, so raise it if you expect large
@@ -83,8 +84,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process. For a decorated event
    * handler, it is 5 min.
    *
-   * Keep it above `lockTtl` plus the duration of the callback. After a crash, a `@DistributedLock()` on the same method
-   * stays locked for its own `ttl`, and a repeat fails with 423 unless that lock's `wait` is longer.
+   * Keep it above `lockTtl` plus the duration of the callback. A repeat that takes over also waits for the locks of the
+   * earlier call to expire, unless those have a `wait` of their own.
    *
    * A request whose client has disconnected keeps waiting, but newer requests go ahead of it. If the first call leaves
    * no record, one waiting call runs, and the others keep waiting.
@@ -358,7 +359,6 @@ type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
 /** The settings of a call, with the defaults that depend on its store. */
 export type ResolvedCallSettings = CallSettings & { readonly lockTtl: number; readonly wait: number };
 
-const DEFAULT_LOCK_TTL_MS = 20_000;
 /** The time that a waiting call has to take over from a crashed process. */
 const TAKEOVER_MARGIN_MS = 10_000;
 
@@ -367,7 +367,7 @@ export function withStoreDefaults(
   store: RecordStore,
   minDefaultWait = 0,
 ): ResolvedCallSettings {
-  const { defaultTtl = DEFAULT_LOCK_TTL_MS } = store;
+  const { defaultTtl = DEFAULT_TTL_MS } = store;
   const { lockTtl = defaultTtl, wait = Math.max(minDefaultWait, defaultTtl + TAKEOVER_MARGIN_MS) } = settings;
   return { ...settings, lockTtl, wait };
 }
@@ -410,8 +410,7 @@ export function readCallOptions(
   if (Object.keys(options).length === 0) return defaults;
   const shape = { callSite, example: CALL_EXAMPLE, isCall };
   refuseUnknown(options, shape, [...Object.keys(CALL_RULES), 'fingerprint', 'serialize', 'deserialize', ...ownNames]);
-  const fallbackOf = (name: string) =>
-    name === 'retain' ? defaults.retain : (defaults.lockTtl ?? DEFAULT_LOCK_TTL_MS);
+  const fallbackOf = (name: string) => (name === 'retain' ? defaults.retain : (defaults.lockTtl ?? DEFAULT_TTL_MS));
   const set = Object.entries(options).filter(
     ([name, value]: [string, unknown]) =>
       value !== undefined && !(isCall && fallsBackToDefault(name, value, fallbackOf(name), callSite)),

@@ -1,3 +1,4 @@
+import { AsyncContext } from '../../utils/async-context.js';
 import { EXCLUSIVE } from '../contract/index.js';
 import { requireSupport, type Backend } from '../engine/backend/backend.js';
 import type { BodyCall, LockCall } from '../engine/calls/lock-request.js';
@@ -21,6 +22,12 @@ export type LockDefaults = ResolvedLockOptions & {
   /** Whether the module has the option `wait`, which then applies to event handlers too. */
   readonly isWaitSet?: boolean;
 };
+
+/**
+ * Set while an idempotent call repeats the work of another process. If that has crashed, its locks can outlast the lease
+ * of its record, because each is renewed at its own time.
+ */
+export const takeover = new AsyncContext<true>();
 
 /** The controls of a call that only decorators and jobs use. */
 type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry' | 'currentWait'>;
@@ -59,10 +66,12 @@ export class LockRuntime {
     const callSite = 'withLock()';
     const keys = checkKeys(givenKeys, callSite).map(canonicalKey);
     const options = this.resolve(givenOptions, callSite);
+    const backend = this.backendFor(options, callSite);
+    const outwaitsCrash = takeover.get() && givenOptions?.wait === undefined && !this.defaults.isWaitSet;
     const call: BodyCall<T> = {
-      backend: this.backendFor(options, callSite),
+      backend,
       keys,
-      options,
+      options: outwaitsCrash ? { ...options, wait: options.wait + backend.ttlOf(options) } : options,
       template: checkTemplates(options.template, keys, callSite),
       signal: signal ?? options.signal,
       endless,

@@ -88,8 +88,8 @@ type Found = Exclude<RecordState, { readonly state: 'acquired' }> & {
 };
 
 export type Turn =
-  /** The call holds the lease, and calls `end` to admit the next one. */
-  (Grant & { readonly end: () => void }) | Extract<Found, { readonly state: 'completed' }>;
+  /** The call holds the lease, and calls `end` to admit the next one. It may have waited for another process. */
+  (Grant & { readonly end: () => void; readonly hasWaited: boolean }) | Extract<Found, { readonly state: 'completed' }>;
 
 interface QueuedCall extends Activity {
   readonly call: Call;
@@ -199,7 +199,7 @@ export class CallQueue {
         this.#failure = undefined;
         failures = 0;
         if (found.state === 'acquired') {
-          await this.#run(next, found);
+          await this.#run(next, found, polls > 0);
           polls = 0;
           continue;
         }
@@ -268,14 +268,14 @@ export class CallQueue {
   }
 
   /** Resolves when the waiter's run has ended. */
-  async #run(waiter: QueuedCall, grant: Grant): Promise<void> {
+  async #run(waiter: QueuedCall, grant: Grant, hasWaited: boolean): Promise<void> {
     if (!this.#waiters.has(waiter)) {
       // The caller has gone while the request was in flight.
       await this.backend.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
     this.#remove(waiter);
-    const ended = new Promise<void>((end) => waiter.resolve({ end, ...grant }));
+    const ended = new Promise<void>((end) => waiter.resolve({ end, hasWaited, ...grant }));
     this.#setRunning(waiter.call.fingerprint);
     this.#isRunningHere = true;
     await ended;

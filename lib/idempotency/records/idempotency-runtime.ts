@@ -22,6 +22,7 @@ import {
 } from '../../core/errors/index.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
+import { takeover } from '../../core/runtime/lock-runtime.js';
 import { logListenerErrors, publishEvents, startupLog } from '../../nest/event-reporting.js';
 import { RequestAbandoned } from '../../nest/interceptors/current-request.js';
 import type { Deliver } from '../../nest/interceptors/lock-scope.js';
@@ -281,7 +282,8 @@ export class IdempotencyRuntime {
       storeIf,
       logger: this.logger,
       execute: async () => {
-        const execution = await this.running.run(id, () => execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked }));
+        const run = () => this.running.run(id, () => execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked }));
+        const execution = await (turn.isTakeover || turn.hasWaited ? takeover.run(true, run) : run());
         this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
         return execution;
       },

@@ -1,8 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import type { DynamicModule } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { IdempotencyModule, IdempotencyService } from '../../../lib/idempotency/index.js';
-import { LockModule, LockService, type Lock } from '../../../lib/index.js';
+import { IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
+import { DistributedLock, LockModule, LockService, type Lock } from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
@@ -64,5 +64,55 @@ describe('a store whose failover is slow', () => {
     await records.acquire(key, 'crashed', fingerprint, lockTtl);
 
     expect(await Promise.race([idempotency.run('k', () => 'repeat'), elapse(75_000)])).toBe('repeat');
+  });
+});
+
+describe('a method that is idempotent and locked', () => {
+  class Payments {
+    @Idempotent('pay:<id>')
+    @DistributedLock('order:<id>')
+    async pay(id: string) {
+      return `paid ${id}`;
+    }
+
+    @Idempotent('refund:<id>')
+    @DistributedLock('order:<id>', { wait: '1s' })
+    async refund(id: string) {
+      return `refunded ${id}`;
+    }
+  }
+
+  /** Leaves what a crash does: a lease that was last renewed `age` ms ago, and a lock with `left` ms to go. */
+  async function afterCrash(method: keyof Payments, age: number, left: number) {
+    const records = memoryRecords();
+    const acquire = jest.spyOn(records, 'acquire');
+    const imports = [IdempotencyModule.forRoot({ records }), LockModule.forRoot({ store: memoryStore() })];
+    const app = await start({ module: class AppModule {}, imports, providers: [Payments] });
+    await app.get(Payments)[method]('0');
+    const [key, , fingerprint, lockTtl] = acquire.mock.calls[0]!;
+    await records.acquire(key.replace(':0', ':7'), 'crashed', fingerprint, lockTtl - age);
+    await app.get(LockService).acquire('order:7', { ttl: `${left}ms`, renew: false });
+    return { payments: app.get(Payments), locks: app.get(LockService) };
+  }
+
+  it.each([
+    ['just after both were renewed', 0, 30_000],
+    ['just before the lease was to be renewed', 10_000, 30_000],
+  ])('runs the repeat of a call that crashed %s', async (_, age, left) => {
+    expect(await (await afterCrash('pay', age, left)).payments.pay('7')).toBe('paid 7');
+  });
+
+  it('runs a repeat that arrives 22 s after the crash', async () => {
+    const { payments } = await afterCrash('pay', 0, 30_000);
+    await elapse(22_000);
+    expect(await payments.pay('7')).toBe('paid 7');
+  });
+
+  it('keeps a wait that the application has set, and the default for any other call', async () => {
+    const { payments, locks } = await afterCrash('refund', 10_000, 30_000);
+    const contended = (wait: number) => ({ code: 'LOCK_CONTENDED', waited: expect.closeTo(wait, -2) });
+    await expect(payments.pay('7')).rejects.toMatchObject(contended(5_000));
+    await expect(payments.refund('7')).rejects.toMatchObject(contended(1_000));
+    await locks.forceRelease('order:7');
   });
 });
