@@ -30,12 +30,13 @@ export function checkFingerprint(fingerprint: unknown, callSite: string): unknow
  * maps and sets. As in JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the
  * data, apart from sorting.
  *
+ * @param replace returns what counts in place of a value, at any depth
  * @returns `''` for `undefined`, which stands for a call without a fingerprint
  * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
  *   fields
  * @throws LockKeyError for data that is nested too deeply
  */
-export function fingerprintOf(data: unknown, callSite: string): string {
+export function fingerprintOf(data: unknown, callSite: string, replace?: (value: unknown) => unknown): string {
   if (data === undefined) return '';
   const refuse = (problem: string): never => {
     throw optionError(
@@ -49,7 +50,7 @@ export function fingerprintOf(data: unknown, callSite: string): string {
   const ancestors: object[] = [];
 
   const encode = (given: unknown): string => {
-    const value = unwrapBsonId(given);
+    const value = replace ? replace(unwrapBsonId(given)) : unwrapBsonId(given);
     const problem = describeNonData(value);
     if (problem !== undefined && !isTemporal(value)) refuse(problem);
     if (typeof value !== 'object' || value === null) return encodePrimitive(value);

@@ -179,12 +179,9 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly independent?: boolean;
   /**
-   * A function of the HTTP request that returns the identity of its caller. A recorded response is replayed only to the
-   * same caller, and `header()` takes it as its default `scope`. Set it if the identity is in a session, an API key or
-   * a subdomain. Default: the ID of `request.user`.
-   *
-   * For a gateway, it receives the handshake of socket.io. After a deploy that changes its results, repeats of earlier
-   * requests receive status 422.
+   * A function of the HTTP request that returns the ID of its caller: the default `scope` of routes and resolvers. A
+   * response is replayed only to the same caller. After a deploy that changes its results, a repeat of an earlier request
+   * receives status 422, or under `header()` runs the method again.
    */
   readonly scope?: IdempotencyScope;
   /**
@@ -421,5 +418,8 @@ export function readCallOptions(
 
 /** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
-  readCallOptions({} as CallSettings, given, callSite, { ownNames: ['name', 'shared', 'scope'], isCall: false });
+  readCallOptions({} as CallSettings, given, callSite, {
+    ownNames: ['name', 'shared', 'scope', 'webhook'],
+    isCall: false,
+  });
 }

@@ -17,11 +17,9 @@ import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
 import {
   isClsTransactional,
-  isEventHandler,
   isRouteHandler,
   isSseHandler,
   refuseGrpcStream,
-  routeParameters,
   transportsOf,
   verifyRouteMetadata,
 } from '../nest/nest-internals.js';
@@ -35,8 +33,9 @@ import {
 } from './idempotency-options.js';
 import { IdempotencyService } from './idempotency.service.js';
 import { idempotentMethodIn, idempotentMethodOf } from './idempotent-method.js';
-import { scopeOf } from './identity/header-key.js';
-import { contextInServiceError, refuseUnscopedHeader } from './identity/operation.js';
+import { handlerOmissions, omissionError, serviceOmissions, type Omission } from './identity/declaration.js';
+import { replyingTransportsOf } from './identity/incoming.js';
+import { contextInServiceError } from './identity/operation.js';
 import { IdempotencyRuntime, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
 
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -150,19 +149,23 @@ function checkIdempotentMethods(
   scanner: MetadataScanner,
   runtime: IdempotencyRuntime,
 ): void {
+  const { scope, allowDirectCalls } = runtime.settings;
+  const omissions: Omission[] = [];
   let isMetadataVerified = false;
   for (const { type, registrations, methods } of decoratedClasses(discovery, scanner)) {
     refuseUncoveredRoutes(type.prototype);
     for (const { name, method } of methods) {
       const idempotent = idempotentMethodOf(method) ?? idempotentMethodIn(type.prototype, name);
       if (idempotent === undefined) continue;
-      const { headerKey, operation, options, callSite } = idempotent;
+      const { operation, options, callSite } = idempotent;
       if (!isMetadataVerified) verifyRouteMetadata(callSite);
       isMetadataVerified = true;
       runtime.backendOf(options.store ?? DEFAULT_STORE, callSite);
 
       // testIdempotency() replaces the module's scope, which a test that sends no request does not need.
-      if (headerKey && !runtime.settings.allowDirectCalls) scopeOf(headerKey, runtime.settings.scope, callSite);
+      const isNeeded = ({ problem }: Omission): boolean => problem !== 'request' || !allowDirectCalls;
+      omissions.push(...handlerOmissions(idempotent, method, scope).filter(isNeeded));
+      omissions.push(...serviceOmissions(idempotent, type, name, method));
 
       refuseContractHandler(type.prototype, name, method, callSite);
       if (isRouteHandler(method) && idempotentMethodOf(method) === undefined) {
@@ -180,7 +183,13 @@ function checkIdempotentMethods(
         );
       }
       if (idempotent.needsRequest && transportsOf(method).length === 0) throw contextInServiceError(callSite);
-      if (idempotent.hasScope && (transportsOf(method).length === 0 || isEventHandler(method))) {
+      if (idempotent.webhook && !isRouteHandler(method)) {
+        throw optionError(
+          callSite,
+          "webhook: true declares a route, but the method is not one. Replace it with fingerprint: () => null, and on a handler that replies, add scope: 'global'",
+        );
+      }
+      if (typeof idempotent.scope === 'function' && replyingTransportsOf(method).length === 0) {
         throw optionError(
           callSite,
           "scope reads a request, but the method is not the handler of one. Remove it, and pass the caller's ID as an argument for fingerprint to return",
@@ -203,11 +212,10 @@ function checkIdempotentMethods(
 
       if (operation === undefined) continue;
       for (const { instance, module = 'a module' } of registrations) {
-        if (isRouteHandler(method))
-          refuseUnscopedHeader(operation.key, operation.info, routeParameters(type, name), instance);
         const resolved = operation.name.tryResolve(instance);
         if (resolved !== undefined) runtime.operations.use(resolved, operation, instance as object, module);
       }
     }
   }
+  if (omissions.length > 0) throw omissionError(omissions);
 }

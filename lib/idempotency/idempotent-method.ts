@@ -1,6 +1,7 @@
 // What a method with `@Idempotent()` does when it is called.
 import type { ExecutionContext } from '@nestjs/common';
 import { lastValueFrom, tap } from 'rxjs';
+import { property } from '../core/keys/parameters.js';
 import { optionError } from '../core/options/index.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
 import { EVENT_WAIT_MS, eventKindOf, isHolding } from '../nest/decorators/event-wait.js';
@@ -10,13 +11,13 @@ import { LockScope } from '../nest/interceptors/lock-scope.js';
 import { sendsEveryValue } from '../nest/interceptors/transports.js';
 import { declaringPrototype } from '../nest/lock-metadata.js';
 import { isObservableInstance, type Method } from '../nest/method-decorator.js';
-import { isEventHandler, transportsOf } from '../nest/nest-internals.js';
+import { isEventHandler, isFieldResolver, transportsOf } from '../nest/nest-internals.js';
 import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-ref.js';
 import type { HttpResponse } from './http/http-internals.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-handler.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
 import type { CallIdentity } from './identity/call-identity.js';
-import type { HeaderKey } from './identity/header-key.js';
+import { omissionError, serviceOmissions, type Declaration } from './identity/declaration.js';
 import type { ReadIncoming } from './identity/incoming.js';
 import type { Identify } from './identity/key-strategies.js';
 import { contextInServiceError, type Operation } from './identity/operation.js';
@@ -25,18 +26,16 @@ import type { IdempotentCall, LeaseState } from './records/idempotent-call.js';
 import { checkResult, execute, type Execution } from './records/outcome.js';
 
 /** One use of `@Idempotent()`. */
-interface IdempotentMethod {
+export interface IdempotentMethod extends Declaration {
   readonly id: symbol;
-  readonly callSite: string;
   readonly name: string | symbol;
-  readonly headerKey: HeaderKey | undefined;
   /** `undefined` for a `header()` key, which belongs to its route. */
   readonly operation: Operation | undefined;
   readonly options: IdempotencyOptions;
+  /** The parameters that neither its template nor a fingerprint covers. */
+  readonly uncompared: readonly string[];
   /** Whether the key is read from the request. */
   readonly needsRequest: boolean;
-  /** Whether the decorator has a `scope` function. */
-  readonly hasScope: boolean;
   /** Returns the method with all of its decorators, once the class is defined. */
   readonly declared: () => object;
   readonly readIncoming: ReadIncoming;
@@ -70,7 +69,7 @@ export function wrap(
   identify: Identify,
   probe: BodyProbe | undefined,
 ): Method {
-  const { id, headerKey, options, callSite, needsRequest, declared } = idempotent;
+  const { id, name, headerKey, webhook, options, callSite, needsRequest, declared } = idempotent;
   const hasHeaderKey = headerKey !== undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
@@ -82,13 +81,15 @@ export function wrap(
     // Nest calls a handler even if an interceptor responded while its pipes ran. That run could not be replayed.
     if (isRoute && current.state !== 'active' && !isInsideAnyHandler()) throw new RequestAbandoned();
     if (needsRequest && current === undefined && runtime.settings.allowDirectCalls) return method.apply(this, args);
-    // The start-up does not see a module that is loaded lazily.
-    if (needsRequest && !hasHeaderKey && transportsOf(declared()).length === 0) throw contextInServiceError(callSite);
     const request = isRoute ? requestOf(current) : undefined;
     const response = request?.getArgByIndex<HttpResponse>(1);
     const lockScope = isRoute ? undefined : LockScope.of(id);
-    const context = request ?? (lockScope && isHandler ? current.context : undefined);
-    const incoming = (request ?? lockScope) ? idempotent.readIncoming(context, args) : undefined;
+    const handler = current?.context.getHandler();
+    // Nest calls an override, or the function of a later decorator, in place of this one.
+    const isReplaced = !isHandler && handler === property(Reflect.getPrototypeOf(this as object), name as string);
+    const context = request ?? ((lockScope && isHandler) || isReplaced ? current?.context : undefined);
+    const incoming = (context ?? lockScope) ? idempotent.readIncoming(context, args) : undefined;
+    if (incoming === undefined) checkDirectCall(idempotent, this as object, runtime.settings.allowDirectCalls);
     const identity =
       (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request, incoming }));
     if (identity === undefined) return method.apply(this, args);
@@ -122,10 +123,26 @@ export function wrap(
       // Last, because V8 is much slower at adding properties after a spread.
       ...identity,
     };
-    if (current && response) return runRequest(runtime, { recordsRefusals: hasHeaderKey, ...call }, current, response);
+    if (current && response)
+      return runRequest(runtime, { recordsRefusals: hasHeaderKey && !webhook, ...call }, current, response);
     if (lockScope === undefined) return runtime.run(call);
     return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };
+}
+
+/** Refuses a call without a request that needs one, or that of a lazily loaded service, which the start-up does not see. */
+function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirectCalls: boolean): void {
+  const { name, headerKey, needsRequest, callSite } = idempotent;
+  const method = idempotent.declared();
+  if (needsRequest && headerKey === undefined && transportsOf(method).length === 0)
+    throw contextInServiceError(callSite);
+  const omissions = serviceOmissions(idempotent, self.constructor, name, method);
+  if (omissions.length > 0) throw omissionError(omissions);
+  if (allowDirectCalls || !isFieldResolver(method)) return;
+  throw optionError(
+    callSite,
+    "the field resolver has no interceptors, so its caller and its arguments cannot be compared. Set fieldResolverEnhancers: ['interceptors'] in GraphQLModule",
+  );
 }
 
 /**

@@ -1,7 +1,7 @@
 import { StreamableFile } from '@nestjs/common';
 import { Stream } from 'node:stream';
 import { isObservable } from 'rxjs';
-import { readsRequest, type MethodInfo } from '../core/keys/index.js';
+import { readsRequest, unreadParameters, type MethodInfo } from '../core/keys/index.js';
 import { isObject, optionError, requireOptions, rules } from '../core/options/index.js';
 import { BodyProbe } from '../nest/decorators/body-probe.js';
 import { methodInfo } from '../nest/decorators/method-info.js';
@@ -12,12 +12,12 @@ import { injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show, showKey } from '../utils/show.js';
 import { describeHeader } from './http/open-api.js';
 import { coverController, isWriteMethod, optOut } from './http/write-routes.js';
-import { checkCallOptions, type IdempotencyOptions } from './idempotency-options.js';
+import { checkCallOptions, type IdempotencyOptions, type IdempotencyOutcome } from './idempotency-options.js';
 import { idempotentMethodOf, markIdempotent, wrap } from './idempotent-method.js';
 import type { HeaderKey } from './identity/header-key.js';
 import { incomingReader } from './identity/incoming.js';
 import { byArguments, byHeader, type Identify } from './identity/key-strategies.js';
-import type { KeyFunction } from './identity/key-values.js';
+import type { KeyFunction } from './identity/operation.js';
 import type { HttpRequest } from './identity/request-content.js';
 import { SCOPE_RULE, type IdempotencyScope } from './identity/scope.js';
 import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
@@ -39,53 +39,31 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly shared?: boolean;
   /**
-   * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same identity,
-   * or with `'global'` everybody who has the key. Any other caller receives status 422. Default: the `scope` of the
-   * module, with the caller's tenants.
-   *
-   * If neither is set, the user is the first of `id`, `_id`, `sub`, `userId`, `user_id`, `uid`, `uuid`, `oid`, `email`,
-   * `username` and `slug` in `request.user`, `request.auth` or a socket's `data.user`. A user without any of them is
-   * compared whole, except for the fields of its token or session.
-   *
-   * A tenant is a property of the user or the request, or a header, whose name ends in `tenant`, `org`, `organization`,
-   * `organisation`, `account`, `workspace`, `company` or `merchant`, with or without `id`. A property of the user
-   * counts only if both requests have it, because the first call may have created it.
-   *
-   * If the key names an account, its members share the result: the user is left out, also from a module's scope such as
-   * `acme:7`. Without `request.user`, that whole scope is left out. A key names an account if it reads the user, as in
-   * `<ctx.user.teamId>`, or a tenant. A value from the client, such as `:accountId` in the path, counts only if it is
-   * one of the caller's tenants.
-   *
-   * If a scope returns nothing and there is no user, `Authorization`, `X-API-Key` and session cookies are compared
-   * instead, so that a typo does not make all callers one. That does not apply to a webhook.
-   *
-   * The handler of a message knows its caller through a `@ConnectedSocket()` or `@Ctx()` parameter, or an interceptor.
-   * Without those, only its content is compared.
+   * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same ID, or with
+   * `'global'` everybody who has the key. Any other caller receives status 422. Include the tenant if a user can act for
+   * several. Default: the `scope` of the module, except on a message handler. A handler that replies needs one of them.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**
    * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
-   * first, or `null` for none. On a handler, it replaces the default: the content of the request.
+   * first, or `null` for none. A service method needs it if its template leaves out a parameter.
+   *
+   * On a handler, it replaces the default, which is the content: the parameters of the path and the host, the query, the
+   * body and multer's uploads, the arguments of a resolver, or the payload of a message. That is read after the pipes,
+   * so a pipe that adds a timestamp must return a copy. If it is not parsed by then, the request receives status 415.
    *
    * The data is compared like {@link IdempotencyOptions.fingerprint}. Convert a DTO with `{ ...dto }`, or with
    * `instanceToPlain(dto)` if it is nested. If the function returns `undefined`, a handler compares its content, and
    * any other method fails with `LockOptionsError`.
-   *
-   * The content is the body, the query and multer's uploads, the arguments of a resolver, or the payload of a message.
-   * It is read after the pipes, so a pipe that adds a timestamp must return a copy. A body that is not parsed by then
-   * cannot be compared. Under a template or a key function, these parts are left out:
-   *
-   * - The top-level fields `timestamp`, `ts`, `sentAt`, `nonce`, `sign`, `signature`, `attempt`, `attempts`, `traceId`,
-   *   `correlationId`, `notify_time` and `pending_webhooks`, in upper or lower case, and also spelled like `sent_at`.
-   * - The claims of a `user` field that change with its token, such as `iat`. If the user is known, also the fields
-   *   `accessToken`, `jwt`, `authorization` and `authentication`.
-   * - All of a webhook's content. A route counts as a webhook if its key has `<event.id>`. In a request without a user
-   *   or a scope, it is enough that the key reads a field named `id` or `uuid`, or a name that contains `event`,
-   *   `message`, `notice`, `notif`, `deliver`, `webhook` or `callback`.
-   *
-   * For a record of 0.1.0, only the fingerprint is compared.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
+  /**
+   * Declares that the route receives the events of a provider, and that the key is an event's ID. It then has no caller,
+   * compares no content, and records only successes. A `scope`, `fingerprint` or `storeIf` beside it still applies, but
+   * not those of the module. Verify the signature in a guard.
+   * @default false
+   */
+  readonly webhook?: boolean;
 }
 
 /**
@@ -134,7 +112,7 @@ export function Idempotent(key: false): MethodDecorator;
  * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was
  * sent. Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
  *
- * A handler replays only to the same caller with the same content. Any other request with the key receives status 422.
+ * A handler replays only to the same `scope` with the same content. Any other request with the key receives status 422.
  *
  * A failure is not recorded, so the next call runs the method again. The exception is a 4xx response under a
  * {@link header} key.
@@ -142,9 +120,6 @@ export function Idempotent(key: false): MethodDecorator;
  * Each method has its own records. A template names the operation, and a key function needs the option `name`.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
- *
- * A key that reads a header must also identify the client, or one client could send the key of another. The start-up
- * checks that, but cannot see custom parameter decorators, services, or the properties that a key function reads.
  *
  * A UUID or an ObjectId is one key in upper and in lower case.
  *
@@ -231,19 +206,18 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   checkUse(key, info);
   refuseStreams(target, name, method, use);
 
-  const { operation, identify } = isHeaderKey(key) ? byHeader(key, given, callSite) : byArguments(key, given, info);
+  const settings = { ...given, callSite, headerKey: isHeaderKey(key) ? key : undefined };
+  const { operation, identify } = isHeaderKey(key) ? byHeader(key, settings) : byArguments(key, settings, info);
   const hasContextPlaceholder = readsRequest(key, info);
   const idempotent = {
+    ...settings,
     id: Symbol(callSite),
-    callSite,
     name,
-    headerKey: isHeaderKey(key) ? key : undefined,
     operation,
-    options: given.options,
+    uncompared: typeof key === 'string' && given.fingerprint === undefined ? unreadParameters(key, info) : [],
     needsRequest: isHeaderKey(key) || hasContextPlaceholder,
-    hasScope: typeof given.scope === 'function',
     declared: () => Reflect.get(target, name) as object,
-    readIncoming: incomingReader(target, name),
+    readIncoming: incomingReader(target, name, callSite),
   };
   const wrapped = wrap(
     method,
@@ -255,7 +229,7 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   markIdempotent(target, name, wrapped, idempotent);
   addRecordLease(target, name, wrapped, idempotent.id);
   injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
-  if (hasContextPlaceholder || idempotent.hasScope) requireRequest(target, name, callSite);
+  if (hasContextPlaceholder || typeof given.scope === 'function') requireRequest(target, name, callSite);
   bindInterceptor(target, name, descriptor);
   if (isHeaderKey(key)) describeHeader(target, name, key);
 }
@@ -266,20 +240,25 @@ function forWrites(identify: Identify): Identify {
     isWriteMethod(call.request?.getArgByIndex<HttpRequest>(0).method) ? identify(call) : undefined;
 }
 
+/** A sender repeats its event after any other outcome, with the same key. */
+const isSuccess = ({ error, status = 200 }: IdempotencyOutcome): boolean => !error && status < 400;
+
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {
-  const { name, shared, scope, fingerprint, ...options } = requireOptions(
+  const { name, shared, scope, fingerprint, webhook, ...options } = requireOptions(
     given,
     callSite,
     "{ retain: '24h' }",
   ) as IdempotentOptions;
   rules.optional(rules.func("a function of the method's arguments"))(fingerprint, 'fingerprint', callSite);
   checkCallOptions(options, callSite);
+  const isWebhook = rules.withDefault(false, rules.bool)(webhook, 'webhook', callSite);
   return {
     name: rules.optional(rules.text("a string such as 'send-receipt'", /./s))(name, 'name', callSite),
     shared: rules.withDefault(false, rules.bool)(shared, 'shared', callSite),
     scope: SCOPE_RULE(scope, 'scope', callSite),
     fingerprint,
-    options,
+    webhook: isWebhook,
+    options: isWebhook ? { ...options, storeIf: options.storeIf ?? isSuccess } : options,
   };
 }
 

@@ -131,6 +131,11 @@ export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);
 }
 
+/** Whether a base class has `@Idempotent()` on its method of that name. */
+export function inheritsRecordLease(prototype: object, name: string): boolean {
+  return Reflect.hasMetadata(RECORD_LEASE, Reflect.getPrototypeOf(prototype) ?? {}, name);
+}
+
 /** Returns the ids of the locks that the scope of a handler keeps, including the lease of its idempotency record. */
 export function lockIdsOf(method: object): symbol[] {
   const ids = handlerLocksOf(method).map(({ id }) => id);

@@ -102,6 +102,11 @@ export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
 }
 
+/** Whether a handler has `@ResolveField()`. */
+export function isFieldResolver(handler: object): boolean {
+  return Reflect.hasMetadata('graphql:resolve_property', handler);
+}
+
 /** Whether a method has `@OnEvent()` of `@nestjs/event-emitter`. */
 export function isEventListener(method: object): boolean {
   return Reflect.hasMetadata('EVENT_LISTENER_METADATA', method);
@@ -153,27 +158,15 @@ export function refuseGrpcStream(handler: object, callSite: string): void {
 /** The path in the request that each parameter of a route handler receives, by position. */
 export type RouteParameters = ReadonlyMap<number, readonly string[]>;
 
-/** Nest's parameter decorators by their `RouteParamtypes`, each with the path in the request that it reads. */
+/** `@Param()` and `@Headers()` by their `RouteParamtypes`, each with the path in the request that it reads. */
 const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
-  0: [],
-  3: ['body'],
-  4: ['query'],
   5: ['params'],
   6: ['headers'],
 };
 
-/** The same for other transports, and the parameters of a handler that has no such decorator. */
-const MESSAGE_PARAMETERS = {
-  graphql: { paths: { 3: ['body'] }, byDefault: [[1, ['body']]] },
-  ws: {
-    paths: { 0: [], 3: ['body'] },
-    byDefault: [
-      [0, []],
-      [1, ['body']],
-    ],
-  },
-  rpc: { paths: { 6: [], 3: ['body'] }, byDefault: [[0, ['body']]] },
-} as const;
+/** The same for messages, and the position of the payload in a handler that has no such decorator. */
+const MESSAGE_PATHS = { 3: ['body'] };
+const DEFAULT_PAYLOAD_POSITION = { ws: 1, rpc: 0 };
 
 /** The `RouteParamtypes` of `@Res()` and `@Next()`. */
 const RESPONSE_TYPES = ['1', '2'];
@@ -210,7 +203,7 @@ function parameterDecorators(controller: object, method: string | symbol) {
   return Object.entries(metadata).map(([id, parameter]) => ({ ...parameter, type: id.split(':')[0] as string }));
 }
 
-/** Returns the parameters of a route handler that receive the request, or a part of it. */
+/** Returns the parameters of a route handler that receive the parameters of its path, or its headers. */
 export function routeParameters(controller: object, method: string | symbol, paths = REQUEST_PATHS): RouteParameters {
   return new Map(
     parameterDecorators(controller, method).flatMap(({ type, index, data }) => {
@@ -220,19 +213,11 @@ export function routeParameters(controller: object, method: string | symbol, pat
   );
 }
 
-/**
- * Like {@link routeParameters}, for a resolver or the handler of a message. Its arguments or its payload count as the
- * body, and the client of a gateway or the context of a message as the request.
- */
-export function messageParameters(
-  type: object,
-  method: string | symbol,
-  transport: 'graphql' | 'ws' | 'rpc',
-): RouteParameters {
-  const { paths, byDefault } = MESSAGE_PARAMETERS[transport];
+/** Like {@link routeParameters}, for the handler of a message. Its payload counts as the body. */
+export function messageParameters(type: object, method: string | symbol, transport: 'ws' | 'rpc'): RouteParameters {
   return parameterDecorators(type, method).length > 0
-    ? routeParameters(type, method, paths)
-    : new Map<number, readonly string[]>(byDefault);
+    ? routeParameters(type, method, MESSAGE_PATHS)
+    : new Map([[DEFAULT_PAYLOAD_POSITION[transport], MESSAGE_PATHS[3]]]);
 }
 
 /** Whether a handler has a parameter decorator from `createParamDecorator()`, whose type is not a number. */

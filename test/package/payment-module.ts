@@ -13,7 +13,7 @@ class SignatureGuard {
 export class PaymentController {
   @Post()
   @UseGuards(SignatureGuard)
-  @Idempotent('payment:<event.id>', { retain: '7d' })
+  @Idempotent('payment:<event.id>', { webhook: true, retain: '7d' })
   async onPaid(@Body() event: { id: string }) {
     return { event: event.id, shipment: crypto.randomUUID() };
   }

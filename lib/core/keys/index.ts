@@ -3,6 +3,7 @@ export { declaredName } from './foreign-placeholders.js';
 export {
   keyResolver,
   readsRequest,
+  unreadParameters,
   type Call,
   type KeySource,
   type MethodInfo,

@@ -66,6 +66,23 @@ export function readsRequest(key: unknown, { method, named, callSite }: MethodIn
   return hasPlaceholder && !named.has('ctx') && !parametersOf(method, callSite).has('ctx');
 }
 
+/** Returns the parameters of which a template reads no part, by their names, or else by their positions. */
+export function unreadParameters(template: string, info: MethodInfo): string[] {
+  const { method, named, arity, callSite } = info;
+  const { names, isComplete } = declaredParameters(method);
+  const positionOf = ({ root }: Placeholder): number => {
+    if (/^\d+$/.test(root)) return Number(root);
+    const position = named.get(root) ?? names.findIndex((each) => each.includes(root));
+    // A rest parameter follows all others.
+    return position === -1 && parametersOf(method, callSite).has(root) ? names.length : position;
+  };
+  const read = parseTemplate(template, callSite).placeholders.map(positionOf);
+  const length = arity ?? Math.max(method.length, names.length + Number(!isComplete));
+  return Array.from({ length }, (_, position) => position)
+    .filter((position) => !read.includes(position))
+    .map((position) => names[position]?.join(', ') || `parameter ${position}`);
+}
+
 function templateResolver(template: unknown, info: MethodInfo, parameters: Parameters): (call: Call) => string {
   if (typeof template !== 'string') {
     throw new LockKeyError(

@@ -36,8 +36,7 @@ export function declaredParameters(method: AnyFunction): { readonly names: strin
   const positional = parsed.params.filter(({ type }) => type !== 'RestElement');
   return {
     names: positional.map((pattern, index) => namesIn(pattern, 'computed', [index, '']).map(([name]) => name)),
-    isComplete:
-      positional.length === parsed.params.length && referencesIn(parsed.body).every(([name]) => name !== 'arguments'),
+    isComplete: positional.length === parsed.params.length && !readsArguments(parsed.body),
   };
 }
 
@@ -67,37 +66,13 @@ function pathsIn(node: Pattern | null, path: string): (readonly [name: string, p
   }
 }
 
-/** A variable, and the properties that are read from it: `['order', 'id']`. */
-type Reference = readonly [variable: string, ...path: string[]];
-
-/**
- * Returns the variables that the body of a function mentions, including its own `this` and `arguments`. Comments and
- * strings do not count, and neither does the name of a method that is called. The result is empty if the source cannot
- * be parsed.
- */
-export function referencesOf(method: AnyFunction): Reference[] {
-  const body = parseFunction(method)?.body;
-  return body ? referencesIn(body) : [];
-}
-
-function referencesIn(node: AnyNode): Reference[] {
-  const reference = asReference(node);
-  if (reference !== undefined) return [reference];
-  if (node.type === 'MemberExpression' && !node.computed) return referencesIn(node.object);
-  if (node.type === 'Property' && !node.computed) return referencesIn(node.value);
-  if (node.type === 'CallExpression' && node.callee.type === 'MemberExpression' && !node.callee.computed)
-    return [node.callee.object, ...node.arguments].flatMap(referencesIn);
-  const references = Object.values(node).flat().filter(isNode).flatMap(referencesIn);
-  const hasOwnThis = node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration';
-  return hasOwnThis ? references.filter(([name]) => name !== 'this' && name !== 'arguments') : references;
-}
-
-function asReference(node: AnyNode): Reference | undefined {
-  if (node.type === 'Identifier') return [node.name];
-  if (node.type === 'ThisExpression') return ['this'];
-  if (node.type !== 'MemberExpression' || (node.computed && node.property.type !== 'Literal')) return undefined;
-  const owner = asReference(node.object);
-  return owner && [...owner, nameOf(node.property)];
+/** Whether the body of a function mentions its own `arguments`. */
+function readsArguments(node: AnyNode): boolean {
+  if (node.type === 'Identifier') return node.name === 'arguments';
+  if (node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration') return false;
+  if (node.type === 'MemberExpression' && !node.computed) return readsArguments(node.object);
+  if (node.type === 'Property' && !node.computed) return readsArguments(node.value);
+  return Object.values(node).flat().filter(isNode).some(readsArguments);
 }
 
 function isNode(value: unknown): value is AnyNode {

@@ -16,6 +16,8 @@ export interface CallIdentity {
   readonly fingerprint: string;
   /** A digest that equal calls share, although their fingerprints can differ. Either of the two must match then. */
   readonly equivalent?: string | undefined;
+  /** Whether the call receives the record of its key, whatever fingerprint that has. */
+  readonly ignoresFingerprint?: boolean;
   /** What else a repeat must match. It is stored in the outcome, where the releases without it ignore it. */
   readonly origin?: Origin | undefined;
 }

@@ -1,25 +1,21 @@
 import { BadRequestException, type ExecutionContext } from '@nestjs/common';
 import { fingerprintOf } from '../../core/fingerprint.js';
 import { canonicalKey, checkLength, mapIds } from '../../core/keys/index.js';
-import { optionError, readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
 import { hostParameters, routeConstraints } from '../../nest/nest-internals.js';
 import { show } from '../../utils/show.js';
 import type { CallIdentity } from './call-identity.js';
 import { fitsVerbatim, keyIn } from './header-value.js';
 import { headerKeyOf } from './record-key.js';
 import type { HttpRequest } from './request-content.js';
-import { checkScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope } from './scope.js';
+import { readScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope, type Scope } from './scope.js';
 
 export interface HeaderKeyOptions {
   /**
-   * The owner of a key: a function of the request that returns, for example, the user's id. If it returns none, the
-   * request is refused with status 400. With `'global'`, every client that sends a key receives that key's response.
-   * The owner is stored and can be logged, so it must not be a secret, such as an API key.
-   *
-   * Default: the `scope` of the module. Without either, the application does not start.
-   *
-   * Unless it is `'global'`, a retry for another tenant is refused with status 422. If the route itself moves its user
-   * to another tenant, give the decorator the same `scope`, which replaces that comparison.
+   * The owner of a key: a function of the request that returns the caller's ID, so that each caller has keys of its own.
+   * With `'global'`, every client that sends a key receives that key's response. Default: the `scope` of the decorator
+   * or the module. The owner is stored and can be logged, so it must not be a secret, such as an API key. After a deploy
+   * that changes its results, a retry of an earlier request runs the method again.
    */
   readonly scope?: IdempotencyScope | 'global' | undefined;
   /**
@@ -44,8 +40,7 @@ const RULES = {
  * Makes `@Idempotent()` on a route handler read its key from a request header, usually `Idempotency-Key`.
  *
  * A final 4xx response is recorded, because a client can retry with a new key. The sender of a webhook cannot, so give
- * such a route `storeIf: ({ error, status = 200 }) => !error && status < 400`, and verify the signature in a guard. Add
- * `fingerprint: () => null`, or a redelivery with a new timestamp in its body is refused with status 422.
+ * such a route `webhook: true`.
  *
  * A key has at most 255 printable ASCII characters, and at most 2,048 together with its route and scope. It is the same
  * key if it is sent in double quotes, or twice.
@@ -57,12 +52,12 @@ const RULES = {
  *
  * - 400 if it has the header with different values, or with that of an unset variable: an empty string, `undefined`,
  *   `null`, `nil`, `None`, `NaN`, `[object Object]` or the nil UUID. Also if the key is too long, or the scope is
- *   missing, an unsafe integer or too long.
+ *   an unsafe integer or too long.
  * - 415 if its content is not parsed when the handler starts, such as raw XML or the streams of `@fastify/multipart`,
  *   and the route has no `fingerprint`.
  * - 422 if it reuses a key with another URL, body or multer upload. The order of query parameters does not matter, and
  *   a `fingerprint` replaces the body and the uploads.
- * - 500 if a scope or fingerprint function throws. Check the input in a guard or a pipe, or read it with `?.`.
+ * - 500 if the scope returns nothing, or a scope or fingerprint function throws. Check the input in a guard or a pipe.
  *
  * With `@nestjs/swagger`, the route's descriptions of 400, 409, 410, 422 and 503 replace those from
  * `addGlobalResponse()`, or from a subclass that only inherits the route. To keep yours, put `@ApiResponse()` on the
@@ -77,29 +72,15 @@ export function header(name: string, options: HeaderKeyOptions = {}): HeaderKey 
   };
 }
 
-/** @throws LockOptionsError if neither the key nor the module has a scope */
-export function scopeOf(
-  { scope }: HeaderKey,
-  ofModule: IdempotencyScope | undefined,
-  callSite: string,
-): IdempotencyScope | 'global' {
-  const found = scope ?? ofModule;
-  if (found !== undefined) return found;
-  throw optionError(
-    callSite,
-    'scope is undefined in header() and in IdempotencyModule, so one client could receive the response of another. ' +
-      `Set one of them to a function such as ${SCOPE_EXAMPLE}. If all clients may share responses, give header() scope: 'global'`,
-  );
-}
-
 /**
  * Returns the route, and the record's key, which is made of the route, the scope and the header; `undefined` if an
  * optional header is missing.
  */
 export async function readHeaderKey(
   { header: name, required }: HeaderKey,
-  scope: IdempotencyScope | 'global',
+  scope: Scope,
   context: ExecutionContext,
+  callSite: string,
 ): Promise<{ readonly route: string; readonly key: string; readonly sentKey: string | undefined } | undefined> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const sent = request.headers[name.toLowerCase()]?.toString();
@@ -108,9 +89,8 @@ export async function readHeaderKey(
     return undefined;
   }
   const value = keyIn(sent, name);
-  const callSite = `header('${name}')`;
   const route = routeOf(request, context);
-  const owner = scope === 'global' ? null : checkScope(await scope(request as never), callSite);
+  const owner = await readScope(scope, request, callSite);
   const key = checkLength(headerKeyOf(route, owner, value), 'the key', callSite);
   return { route, key, sentKey: sent !== value && fitsVerbatim(sent) ? headerKeyOf(route, owner, sent) : undefined };
 }

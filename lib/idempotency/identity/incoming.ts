@@ -1,49 +1,82 @@
 // The request of an idempotent handler, in one form for all transports.
 import type { ExecutionContext } from '@nestjs/common';
 import { property } from '../../core/keys/parameters.js';
+import { isObject } from '../../core/options/index.js';
 import { requestObjectOf } from '../../nest/interceptors/transports.js';
 import {
+  hasCustomParameter,
+  hostParameters,
   isEventHandler,
   messageParameters,
   routeParameters,
   transportsOf,
   type RouteParameters,
 } from '../../nest/nest-internals.js';
+import { payloadOf, type HttpRequest } from './request-content.js';
 
-type Transport = 'http' | 'graphql' | 'ws' | 'rpc';
+export type Transport = 'http' | 'graphql' | 'ws' | 'rpc';
 
 /** A call of a handler whose sender awaits a reply. */
 export interface Incoming {
   readonly transport: Transport;
-  /** Absent for the handler of a message that has no interceptor. */
-  readonly context: ExecutionContext | undefined;
-  /** What `<ctx.…>` reads. Absent if neither a context nor an argument has it: the method then knows no caller. */
+  /** What `<ctx.…>` and a scope read. Absent for the handler of a message that has no interceptor. */
   readonly request: unknown;
-  /** The body of a request, the arguments of a resolver, or the payload of a message. */
-  readonly body: unknown;
-  readonly parameters: RouteParameters;
+  /** Returns what the request asks for, by the name of each part. @throws LockOptionsError if that is not available */
+  readonly content: () => Promise<Record<string, unknown>> | Record<string, unknown>;
 }
 
 /** Describes a call by Nest. Returns `undefined` for an event, and for the handler of another library. */
 export type ReadIncoming = (context: ExecutionContext | undefined, args: readonly unknown[]) => Incoming | undefined;
 
-export function incomingReader(prototype: object, name: string | symbol): ReadIncoming {
+/** Returns the transports on which a method replies to a caller. */
+export const replyingTransportsOf = (method: object): Transport[] =>
+  transportsOf(method).filter((transport) => transport !== 'rpc' || !isEventHandler(method));
+
+export function incomingReader(prototype: object, name: string | symbol, callSite: string): ReadIncoming {
   const type = prototype.constructor;
   // Read at the first call, when all decorators have been applied.
   const cache: Partial<Record<Transport, RouteParameters>> = {};
-  return (context, args) => {
-    const handler = context?.getHandler() ?? (Reflect.get(prototype, name) as object);
-    const transport = transportsOf(handler).find((each) => context === undefined || each === context.getType());
-    if (transport === undefined || (transport === 'rpc' && isEventHandler(handler))) return undefined;
-    const parameters = (cache[transport] ??=
-      transport === 'http' ? routeParameters(type, name) : messageParameters(type, name, transport));
-    const request = context ? requestObjectOf(context) : argumentAt('', parameters, args);
-    let body: unknown;
-    if (transport === 'http') body = property(request, 'body');
-    else if (transport === 'graphql') body = context?.getArgByIndex(1);
-    else body = payloadIn(parameters, args);
-    return { transport, context, request, body, parameters };
+
+  const contentOf = (transport: Transport, context: ExecutionContext | undefined, args: readonly unknown[]) => {
+    if (transport === 'http')
+      return routeContent(context as ExecutionContext, (cache.http ??= routeParameters(type, name)), args, callSite);
+    if (transport === 'graphql') return { arguments: context?.getArgByIndex<unknown>(1) };
+    // A custom parameter decorator can read any part of the message.
+    if (context && hasCustomParameter(type, name))
+      return { message: context.getArgByIndex<unknown>(transport === 'ws' ? 1 : 0) };
+    return { message: payloadIn((cache[transport] ??= messageParameters(type, name, transport)), args) };
   };
+
+  return (context, args) => {
+    const transports = replyingTransportsOf(Reflect.get(prototype, name) as object);
+    const transport = transports.find((each) => (context ? each === context.getType() : isMessage(each)));
+    if (transport === undefined) return undefined;
+    return {
+      transport,
+      request: context && requestObjectOf(context),
+      content: () => contentOf(transport, context, args),
+    };
+  };
+}
+
+/** Whether a transport has no HTTP request. */
+export const isMessage = (transport: Transport): boolean => transport === 'ws' || transport === 'rpc';
+
+async function routeContent(
+  context: ExecutionContext,
+  parameters: RouteParameters,
+  args: readonly unknown[],
+  callSite: string,
+): Promise<Record<string, unknown>> {
+  const { params, query } = context.getArgByIndex<HttpRequest>(0);
+  // As the handler receives them, because a pipe can parse `7` and `007` into one value. An entity that it loads changes.
+  const parsed = Object.entries({ ...params }).map(([name, sent]): [string, unknown] => {
+    const value =
+      argumentAt(`params,${name}`, parameters, args) ?? property(argumentAt('params', parameters, args), name);
+    return [name, value === undefined || isObject(value) ? sent : value];
+  });
+  const [body, uploads] = await payloadOf(context, callSite);
+  return { path: [Object.fromEntries(parsed), hostParameters(context)], query, body: [body ?? {}, uploads] };
 }
 
 function argumentAt(path: string, parameters: RouteParameters, args: readonly unknown[]): unknown {

@@ -7,23 +7,22 @@ import { optionError } from '../../core/options/index.js';
 import { currentRequestObject } from '../../nest/interceptors/current-request.js';
 import { badRequestFor } from '../../nest/interceptors/handler-errors.js';
 import { logRefusal } from '../../nest/interceptors/handler-log.js';
-import type { RouteParameters } from '../../nest/nest-internals.js';
 import type { CallIdentity } from './call-identity.js';
-import { digestsOf, readHeaderKey, scopeOf, type HeaderKey } from './header-key.js';
+import { scopeOf, type Declaration } from './declaration.js';
+import { digestsOf, readHeaderKey, type HeaderKey } from './header-key.js';
 import type { Incoming } from './incoming.js';
-import { valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
 import {
   nameAdvice,
   operationName,
   refuseConstantKey,
-  refuseUnscopedHeader,
+  type KeyFunction,
   type Operation,
   type OperationNames,
 } from './operation.js';
-import { headerOrigin, requestOrigin } from './origin.js';
+import { callerOrigin, contentOrigin, type Origin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
-import type { IdempotencyScope } from './scope.js';
+import { readScope, type IdempotencyScope, type Scope } from './scope.js';
 
 interface MethodCall {
   readonly self: unknown;
@@ -46,40 +45,22 @@ interface KeyStrategy {
   readonly identify: Identify;
 }
 
-interface Settings {
+interface Settings extends Declaration {
   readonly name: string | undefined;
   readonly shared: boolean;
-  readonly scope: IdempotencyScope | 'global' | undefined;
   readonly fingerprint: ((...args: never[]) => unknown) | undefined;
 }
 
 export function byArguments(source: string | KeyFunction, settings: Settings, info: MethodInfo): KeyStrategy {
-  const { callSite } = info;
-  const { shared, fingerprint } = settings;
+  const { shared, fingerprint, webhook, callSite } = settings;
   const keysOf = keyResolver(source, { ...info, withFunction: nameAdvice(source, settings.name) });
   refuseConstantKey(source, info);
-  refuseUnscopedHeader(source, info);
-  const operation = { name: operationName(source, settings.name, callSite), shared, key: source, info };
-  const keyValues = new WeakMap<RouteParameters, KeyValue[]>();
-
-  const originOf = async ({ runtime }: MethodCall, incoming: Incoming, key: string, payload: unknown) => {
-    const values = keyValues.getOrInsertComputed(incoming.parameters, (parameters) =>
-      valuesOf(source, info, parameters),
-    );
-    const { content, ...others } = await requestOrigin(incoming, {
-      key,
-      values,
-      scope: settings.scope,
-      scopeOfModule: runtime.settings.scope,
-      comparesContent: fingerprint && payload === undefined,
-      callSite,
-    });
-    // Methods that share their records can have requests of different forms.
-    return { ...others, [shared ? `content for ${callSite}` : 'content']: content };
-  };
+  const operation = { name: operationName(source, settings.name, callSite), shared, callSite };
+  const ignoresFingerprint = webhook && fingerprint === undefined;
 
   const identify: Identify = async (call) => {
     const { self, args, runtime, incoming } = call;
+    const scope = incoming && scopeOf(settings, incoming.transport, runtime.settings.scope);
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
     const key = await readInput(call, callSite, () => {
@@ -100,15 +81,17 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
       key,
       // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 has stored its digest.
       fingerprint: await readInput(call, callSite, () => fingerprintOf(payload ?? undefined, callSite)),
-      equivalent: payload === null ? fingerprintOf(null, callSite) : undefined,
-      origin: incoming && (await readInput(call, callSite, () => originOf(call, incoming, key, payload))),
+      equivalent: fingerprint && (payload ?? null) === null ? fingerprintOf(null, callSite) : undefined,
+      ignoresFingerprint,
+      origin: scope && (await originOf(call, settings, scope, payload === undefined && !ignoresFingerprint)),
     };
   };
   return { operation, identify };
 }
 
-export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: string): KeyStrategy {
-  const { name, shared, fingerprint } = settings;
+export function byHeader(headerKey: HeaderKey, settings: Settings): KeyStrategy {
+  const { name, shared, scope = 'global', fingerprint, webhook, callSite } = settings;
+  const ignoresFingerprint = webhook && fingerprint === undefined;
   if (name !== undefined || shared)
     throw optionError(
       callSite,
@@ -123,28 +106,39 @@ export function byHeader(headerKey: HeaderKey, settings: Settings, callSite: str
           "In a unit test, use IdempotencyModule.forRoot(testIdempotency()), from 'nestjs-distributed-lock/testing'",
       );
     }
-    const scope = scopeOf(headerKey, runtime.settings.scope, callSite);
-    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, scope, request));
+    const owner = scopeOf(settings, 'http', runtime.settings.scope);
+    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, owner, request, callSite));
     if (read === undefined) return undefined;
-    const payload = fingerprint
-      ? await readInput(call, callSite, () => fingerprint.apply(self, args))
-      : await readInput(call, callSite, () => payloadOf(request, callSite), unsupportedContentFor);
-    const digests = () => digestsOf(request, payload, callSite);
-    const comparison = {
-      scope: settings.scope ?? (scope === 'global' ? scope : undefined),
-      comparesContent: payload === undefined,
-      callSite,
-    };
+    const refusalFor = fingerprint ? badRequestFor : unsupportedContentFor;
+    const readPayload = () =>
+      fingerprint ? fingerprint.apply(self, args) : webhook ? null : payloadOf(request, callSite);
+    const payload = await readInput(call, callSite, readPayload, refusalFor);
     return {
       operation: HEADER_OPERATION,
       declaredOperation: read.route,
       key: read.key,
       sentKey: read.sentKey,
-      ...(await readInput(call, callSite, digests, fingerprint ? badRequestFor : unsupportedContentFor)),
-      origin: await readInput(call, callSite, () => headerOrigin(incoming, comparison)),
+      ignoresFingerprint,
+      // The owner is a part of the key, so only a further scope is compared.
+      origin: await originOf(call, settings, scope === owner ? 'global' : scope, payload === undefined),
+      ...(await readInput(call, callSite, () => digestsOf(request, payload, callSite), refusalFor)),
     };
   };
   return { identify };
+}
+
+async function originOf(
+  call: MethodCall,
+  { shared, callSite }: Settings,
+  scope: Scope,
+  comparesContent: boolean,
+): Promise<Origin> {
+  const { request, content } = call.incoming as Incoming;
+  const caller = callerOrigin(await readInput(call, callSite, () => readScope(scope, request, callSite)));
+  if (!comparesContent) return caller;
+  // Methods that share their records can have requests of different forms.
+  const read = async () => contentOrigin(await content(), callSite, shared ? ` for ${callSite}` : '');
+  return { ...caller, ...(await readInput(call, callSite, read, unsupportedContentFor)) };
 }
 
 /** Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status. */

@@ -1,17 +1,15 @@
-// Keeps the records of two methods apart, and those of two clients.
+// Keeps the records of two methods apart.
 import { NameTemplate, type MethodInfo } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
-import type { RouteParameters } from '../../nest/nest-internals.js';
 import { show, showKey } from '../../utils/show.js';
-import { isFromClient, valuesOf, type KeyFunction, type KeyValue } from './key-values.js';
-import { SCOPE_EXAMPLE } from './scope.js';
+
+export type KeyFunction = (...args: never[]) => string;
 
 /** What keeps the records of a method apart from those of others. */
 export interface Operation {
   readonly name: NameTemplate;
   readonly shared: boolean;
-  readonly key: string | KeyFunction;
-  readonly info: MethodInfo;
+  readonly callSite: string;
 }
 
 /** Bounds the memory of an application whose names contain a tenant. Further names are not checked. */
@@ -53,9 +51,9 @@ export class OperationNames {
         ? `the method is provided twice, by ${users}, so one instance would return the result of the other. Provide it ` +
           "once, or add the property that distinguishes the instances, as in 'sync:<this.region>', to its name, or to its template if it has no name. " +
           'A new name starts without records. If only one of them is to run, set shared: true'
-        : `it has the same key or name as ${other.operation.info.callSite}, so one would return the result of the other. ` +
+        : `it has the same key or name as ${other.operation.callSite}, so one would return the result of the other. ` +
           'Give the newer one its own, because a new name starts without records. If only one of them is to run, set shared: true on both';
-    throw optionError(operation.info.callSite, problem);
+    throw optionError(operation.callSite, problem);
   }
 }
 
@@ -102,41 +100,6 @@ export function refuseConstantKey(
   throw optionError(
     callSite,
     'the key has no <…> that depends on the call, so all calls would get the first result. Name the argument that identifies a call, or use a key function',
-  );
-}
-
-/**
- * Rejects a key that reads a header, and otherwise only the body, the URL or constants. Clients choose all of these, so
- * one could receive the response of another.
- *
- * @param parameters the result of `routeParameters()`, once the method is known to be a route handler
- * @param instance the controller at start-up. A property that has a value by then does not identify a client
- */
-export function refuseUnscopedHeader(
-  key: string | KeyFunction,
-  info: MethodInfo,
-  parameters: RouteParameters = new Map(),
-  instance?: unknown,
-): void {
-  // Only a placeholder can be resolved here. What a key function reads from `this` may identify the client.
-  const isConstant = ({ text }: KeyValue): boolean =>
-    typeof key === 'string' &&
-    text.startsWith('this.') &&
-    new NameTemplate(`<${text}>`, info.callSite).tryResolve(instance) !== undefined;
-  // A function of the whole request may read an identity from the header of a trusted gateway.
-  const checked = typeof key === 'string' ? parameters : new Map([...parameters].filter(([, path]) => path.length > 0));
-  const values = valuesOf(key, info, checked).filter((value) => !isConstant(value));
-  const header = values.findLast(({ source }) => source?.[0] === 'headers')?.source;
-  if (header === undefined || !values.every(isFromClient)) return;
-  const name = show(header[1] ?? 'Idempotency-Key');
-  throw optionError(
-    info.callSite,
-    'the key reads a request header, and nothing that identifies the client, so one client could receive the response of another. ' +
-      'Add a scope that a guard has verified, such as <ctx.user.id>, to the key. ' +
-      `Use header(${name}, { scope: ${SCOPE_EXAMPLE} }) instead only if the header has a new value for each operation. ` +
-      'For a webhook, which is redelivered with the same ID after a 4xx response, verify the signature in a guard, and use ' +
-      `@Idempotent(header(${name}, { scope: 'global', required: true }), ` +
-      '{ fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 })',
   );
 }
 

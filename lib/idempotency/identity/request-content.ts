@@ -1,7 +1,7 @@
 // Reads the body and the uploads of a request to Express or Fastify.
 import type { ExecutionContext } from '@nestjs/common';
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
+import { createReadStream, existsSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { isObject, optionError } from '../../core/options/index.js';
 import { show } from '../../utils/show.js';
@@ -30,7 +30,7 @@ export interface HttpRequest {
 }
 
 /** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
-export async function payloadOf(context: ExecutionContext, callSite: string): Promise<unknown> {
+export async function payloadOf(context: ExecutionContext, callSite: string): Promise<[unknown, unknown[]]> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const { headers, body, readableEnded } = request;
   const uploads = await uploadsOf(request, callSite);
@@ -43,11 +43,12 @@ export async function payloadOf(context: ExecutionContext, callSite: string): Pr
 }
 
 /** Returns the names and contents of multer's uploads. @throws LockOptionsError if a content is not available */
-export function uploadsOf({ file, files }: HttpRequest, callSite = 'the request'): Promise<unknown[]> {
+function uploadsOf({ file, files }: HttpRequest, callSite: string): Promise<unknown[]> {
   const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
   const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
     if (buffer !== undefined) return [fieldname, originalname, buffer];
-    if (typeof path !== 'string' || path.includes('://'))
+    // The path can be a URL, or that of a file which a pipe has moved.
+    if (typeof path !== 'string' || !existsSync(path))
       throw unavailable('an upload is neither in memory nor on disk', callSite);
     const hash = createHash('sha256');
     for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);

@@ -49,8 +49,8 @@ export interface Call {
   readonly formerKey: string | undefined;
   readonly owner: string;
   readonly fingerprint: string;
-  /** Whether the call waits for a record with any fingerprint, because only its content tells whether they match. */
-  readonly acceptsAnyFingerprint: boolean;
+  /** Whether the call waits for a record with this fingerprint. */
+  readonly accepts: (fingerprint: string) => boolean;
   /** The lease time in milliseconds. */
   readonly lockTtl: number;
   /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
@@ -77,9 +77,6 @@ export interface QueueContext {
   /** The queues that are at work. One outlasts its last caller by a request in flight, and the clean-up of that. */
   readonly serving: WaitGroup;
 }
-
-const accepts = (call: Call, fingerprint: string): boolean =>
-  call.acceptsAnyFingerprint || call.fingerprint === fingerprint;
 
 type Grant = Extract<RecordState, { readonly state: 'acquired' }> & { readonly validUntil: number };
 type Found = Exclude<RecordState, { readonly state: 'acquired' }> & {
@@ -285,7 +282,7 @@ export class CallQueue {
   /** Resolves the waiters whose fingerprint matches the record. */
   #replay(found: Exclude<Turn, { readonly state: 'acquired' }>): void {
     for (const waiter of this.#waiters) {
-      if (!accepts(waiter.call, found.fingerprint)) continue;
+      if (!waiter.call.accepts(found.fingerprint)) continue;
       this.#remove(waiter);
       waiter.resolve(found);
     }
@@ -300,7 +297,7 @@ export class CallQueue {
   #check(waiter: QueuedCall): void {
     if (this.#running === undefined) return;
     const { key, wait } = waiter.call;
-    if (!accepts(waiter.call, this.#running)) this.#reject(waiter, new IdempotencyMismatchError(key));
+    if (!waiter.call.accepts(this.#running)) this.#reject(waiter, new IdempotencyMismatchError(key));
     else if (wait === 0 || waiter.isSurplus) this.#reject(waiter, this.#diagnose(waiter));
   }
 

@@ -61,13 +61,17 @@ export class CallRecord {
   /** Like {@link encode}, without checks or warnings. */
   seal(outcome: StoredOutcome): SealedOutcome {
     const { origin = {}, equivalent } = this.call;
-    const parts = Object.entries(origin).filter(([, digest]) => digest);
     const content: RecordContent = {
       ...outcome,
-      ...(parts.length > 0 && { origin: Object.fromEntries(parts) }),
+      ...(Object.keys(origin).length > 0 && { origin }),
       ...(equivalent && { equivalent }),
     };
     return this.context.codec.seal(content, this.key);
+  }
+
+  /** Whether a record with this fingerprint can be that of an equal call. Only its content can tell for sure. */
+  mayAccept(fingerprint: string): boolean {
+    return this.call.equivalent !== undefined || this.#accepts(fingerprint);
   }
 
   /** @throws IdempotencyMismatchError if the record is that of another request */
@@ -76,12 +80,11 @@ export class CallRecord {
     readonly response: unknown;
     readonly key?: string;
   }): StoredOutcome {
-    const { key, callSite, equivalent, origin = {} } = this.call;
+    const { key, callSite, origin = {} } = this.call;
     const { fingerprint, response } = reply;
     const content = responses.get(reply) ?? this.#decode(response, reply.key);
     if (content.kind === 'response') responses.set(reply, content);
-    const isEquivalent = equivalent !== undefined && equivalent === (content.equivalent ?? fingerprint);
-    if (fingerprint !== this.call.fingerprint && !isEquivalent) throw new IdempotencyMismatchError(key);
+    if (!this.#accepts(fingerprint, content.equivalent)) throw new IdempotencyMismatchError(key);
     const difference = differenceOf(origin, content.origin);
     if (difference === undefined) return content;
     this.context.warnThrottled(
@@ -97,6 +100,13 @@ export class CallRecord {
   outcomeOfWinner(response: string): StoredOutcome | undefined {
     const content = this.#decode(response);
     return differenceOf(this.call.origin ?? {}, content.origin) === undefined ? content : undefined;
+  }
+
+  #accepts(fingerprint: string, equivalent: unknown = fingerprint): boolean {
+    const { call } = this;
+    if (call.ignoresFingerprint || fingerprint === call.fingerprint) return true;
+    // A record without either was made before a deploy gave its method a fingerprint.
+    return equivalent === call.equivalent || (equivalent === '' && call.operation !== undefined);
   }
 
   /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */

@@ -218,7 +218,7 @@ export class IdempotencyRuntime {
       formerKey: sentKey === canonicalKey(key) ? undefined : this.recordKeyOf(operation, sentKey),
       owner,
       fingerprint,
-      acceptsAnyFingerprint: idempotentCall.equivalent !== undefined,
+      accepts: (other) => record.mayAccept(other),
       lockTtl,
       maxHold,
       wait,

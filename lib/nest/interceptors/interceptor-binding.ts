@@ -10,6 +10,7 @@ import {
   generatedHandlers,
   hasHandlerLocks,
   hasRecordLease,
+  inheritsRecordLease,
   lockIdsOf,
   locksOf,
   restoreLockMetadata,
@@ -17,6 +18,7 @@ import {
 import {
   hasCustomParameter,
   interceptorsOf,
+  isEventHandler,
   isGrpcHandler,
   replaceGlobalInterceptors,
   setInterceptors,
@@ -91,18 +93,21 @@ export function positionInterceptors(
   // The lock of `super` is kept only if an interceptor may still commit, because the override cannot lock that key
   // again while it is held.
   if (hasOtherInterceptors || hasGlobalInterceptors) adoptOverriddenLocks(prototype, name, method);
-  if (lockIdsOf(method).length === 0) return;
+  // The record of `super` needs the request, to compare its caller and its content.
+  const overridesRecord = !hasRecordLease(method) && !isEventHandler(method) && inheritsRecordLease(prototype, name);
+  if (lockIdsOf(method).length === 0 && !overridesRecord) return;
   const locks = locksOf(method);
   const [transport, ...otherTransports] = transportsOf(method);
   const isNeeded =
     otherTransports.length > 0 ||
     hasOtherInterceptors ||
+    overridesRecord ||
     Reflect.hasMetadata(REQUIRES_REQUEST, prototype, name) ||
     // Only the context shows whether a skipped gRPC call is to send a message or an empty stream.
     isGrpcHandler(method) ||
     locks.some((lock) => lock.shape !== 'promise') ||
-    // Such a parameter may be the user, who must not receive the result of another.
-    (transport === 'ws' && hasRecordLease(method) && hasCustomParameter(type, name)) ||
+    // Only the context shows the content that such a parameter reads, which a repeat must have in common.
+    (hasRecordLease(method) && !isEventHandler(method) && hasCustomParameter(type, name)) ||
     (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
   if ((transport === 'ws' || transport === 'rpc') && !isNeeded) {

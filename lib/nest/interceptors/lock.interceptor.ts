@@ -31,7 +31,7 @@ import { sendsEveryValue } from './transports.js';
  *
  * - It already has an interceptor, of its own, of its class or of the application.
  * - Its key uses `<ctx.…>`, or `@Idempotent()` has a `scope` function.
- * - It is an idempotent handler of a gateway with a custom parameter decorator, which may give it the user.
+ * - It is idempotent and sends a reply, and has a custom parameter decorator or overrides the idempotent method.
  * - It has `abortOnDisconnect`, which a gateway can also get from the module.
  * - It is declared to return an Observable or an async iterable.
  * - It is a `@GrpcMethod()`, or also the handler of another transport.

@@ -88,7 +88,7 @@ const orpc: Library = {
 };
 
 async function serve(controller: Type, { imports = [], providers = [] }: ModuleMetadata = {}): Promise<string> {
-  const ours = [lockModule({ wait: 0 }), IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const ours = [lockModule({ wait: 0 }), IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })];
   const module = await Test.createTestingModule({
     imports: [...ours, ...imports],
     providers,

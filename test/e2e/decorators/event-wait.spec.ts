@@ -299,7 +299,7 @@ describe('an event from the holder of its key', () => {
     });
     await elapse(0);
     emitter.emit('paid');
-    expect(await holder).toBe(30_000);
+    expect(await holder).toBe(40_000);
     await elapse(MINUTE);
     expect(gauge.runs).toBe(1);
   });
@@ -339,7 +339,7 @@ describe('@Idempotent() during an outage of two minutes', () => {
     ['keeps a CQRS event', () => cqrsHandler(once()), {}, 1],
     ['follows the wait of the decorator', () => listener(once({ wait: '30s' })), {}, 0],
     ['follows the wait of the module', () => listener(once()), { wait: '30s' }, 0],
-    ['fails a request', () => controller(MessagePattern('paid'), once()), {}, 0],
+    ['fails a request', () => controller(MessagePattern('paid'), once({ scope: 'global' })), {}, 0],
   ])('%s', async (_, create, options, runs) => {
     const records = memoryRecords();
     const { publish } = await start(create(), {}, { records, ...options });

@@ -46,7 +46,7 @@ afterEach(async () => {
 });
 
 async function start({ imports = [], ...metadata }: ModuleMetadata): Promise<INestApplication> {
-  const ours = [lockModule({ wait: 0 }), IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const ours = [lockModule({ wait: 0 }), IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })];
   const module = await Test.createTestingModule({ imports: [...ours, ...imports], ...metadata })
     .setLogger(silent)
     .compile();

@@ -157,7 +157,7 @@ it.each<[string, () => unknown[], string]>([
     'Use the order',
   ],
   ['a header key on a service', () => [byHeader()], 'not a route handler'],
-  ['a header key without a scope', () => [Idempotent(header('Key'))], 'scope is undefined'],
+  ['a header key without a scope', () => [Post(), Idempotent(header('Key'))], 'nothing says who may receive'],
   ['server-sent events', () => [Sse(), byHeader()], 'cannot be replayed'],
   ['an unknown store', () => [Idempotent('pay:<0>', { store: 'other' })], "no record store 'other'"],
   [

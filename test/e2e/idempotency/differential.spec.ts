@@ -354,7 +354,7 @@ slowAfterFirst(describe, http1Platforms)('on %s', (platform, { adapter }) => {
     for (const className of ['Original', 'Renamed']) {
       const module = await Test.createTestingModule({
         imports: [
-          IdempotencyModule.forRoot({ records, maxSize: 10_000, replayHeaders: ['X-Receipt'] }),
+          IdempotencyModule.forRoot({ scope: () => 'user', records, maxSize: 10_000, replayHeaders: ['X-Receipt'] }),
           LockModule.forRoot({ store: memoryStore() }),
         ],
         controllers: routes.map((create) => create(className)),

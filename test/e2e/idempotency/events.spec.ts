@@ -75,7 +75,11 @@ async function compile(options: Partial<IdempotencyModuleOptions> = {}) {
   const [records, log] = [memoryRecords(), new ErrorLog()];
   const module = await Test.createTestingModule({
     imports: [
-      IdempotencyModule.forRoot({ records: { default: records, other: memoryRecords() }, ...options }),
+      IdempotencyModule.forRoot({
+        scope: () => 'user',
+        records: { default: records, other: memoryRecords() },
+        ...options,
+      }),
       lockModule(),
     ],
     providers: [Payments],
@@ -228,7 +232,7 @@ describe('the events of run() and of services', () => {
         const { records: server, idempotency: other } = await start();
         const since = performance.now();
         const isCut = (): boolean => performance.now() - since >= from && performance.now() - since < until;
-        const { records, idempotency, events } = await start();
+        const { records, idempotency, events } = await start({ lockTtl: '20s' });
         for (const method of ['acquire', 'complete', 'release', 'extend'] as const) {
           const send = server[method].bind(server) as (...args: unknown[]) => Promise<never>;
           records[method] = (...args: unknown[]) => (isCut() ? down() : send(...args));

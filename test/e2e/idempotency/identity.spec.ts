@@ -1,20 +1,7 @@
 // Two operations, or two clients, share a record only if the application says so.
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import {
-  applyDecorators,
-  Body,
-  Controller,
-  Headers,
-  Inject,
-  Param,
-  Post,
-  Req,
-  type ModuleMetadata,
-  type Type,
-} from '@nestjs/common';
-import { runInThisContext } from 'node:vm';
+import { applyDecorators, Controller, Inject, Post, type ModuleMetadata } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { Ctx, EventPattern, Payload } from '@nestjs/microservices';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
   header,
@@ -230,76 +217,6 @@ describe('a class that is provided twice', () => {
     const { Handler, imports } = regions(use);
     const handlers = (await start({ imports })).get(Handler, { each: true, strict: false });
     expect((await Promise.all(handlers.map((handler) => handler.handle('1')))).sort()).toEqual(['eu', 'us']);
-  });
-});
-
-describe('a key that reads a header', () => {
-  function controllerWith(use: Use): Type {
-    @Controller()
-    class Payments {
-      readonly region = 'eu';
-
-      @Post(':account')
-      @Idempotent(...use)
-      async pay(
-        @Headers('idempotency-key') key: string,
-        @Headers() all: object,
-        @Req() request: object,
-        @Body() body: object,
-        @Param('account') account: string,
-      ) {
-        return [key, all, request, body, account];
-      }
-    }
-    return Payments;
-  }
-
-  /** Keeps the source of a function as it is written, with its comments. */
-  const compile = (source: string) => runInThisContext(`(${source}\n)`) as () => string;
-
-  it.each<Use>([
-    ['pay:<key>', {}],
-    ['pay:<0>', {}],
-    ['pay:<all.idempotency-key>', {}],
-    ['pay:<request.headers.idempotency-key>', {}],
-    ['pay:<body.id>:<key>', {}],
-    ['pay:<account>:<key>', {}],
-    ['pay:<this.region>:<key>', {}],
-    [(key: string) => key, { name: 'pay' }],
-    ...[
-      'function (key) { /* this is unique */ return key; }',
-      'function (key) { return `this ${key}`; }',
-      'function (key) { return [key].map(function (part) { return this + part; }, "pay:")[0]; }',
-      '(key, all, request) => key // the request is not needed',
-      '(key, all, request) => `request:${key}`',
-      '(key, all, request, body) => JSON.stringify({ request: body.request, key })',
-    ].map((source): Use => [compile(source), { name: 'pay' }]),
-  ])('is refused without a scope: %p', async (...use) => {
-    await expect(start({ controllers: [controllerWith(use)] })).rejects.toThrow(
-      "Use header('idempotency-key', { scope",
-    );
-  });
-
-  it.each<Use>([
-    ['pay:<request.user.id>:<key>', {}],
-    ['pay:<this.user>:<key>', {}],
-    [compile('function (key) { return [key].map((part) => `${this.user}:${part}`)[0]; }'), { name: 'pay' }],
-    [compile('(key, all, request) => JSON.stringify({ key, [request.user.id]: true })'), { name: 'pay' }],
-    [(_key: string, _all: object, _request: object, body: { id: string }) => body.id, { name: 'pay' }],
-  ])('is accepted with a scope, or if the header is not used: %p', async (...use) => {
-    await expect(start({ controllers: [controllerWith(use)] })).resolves.toBeDefined();
-  });
-
-  it("is not confused with a message's context, which has the same metadata", async () => {
-    @Controller()
-    class Consumer {
-      @EventPattern('paid')
-      @Idempotent('paid:<context.id>')
-      async paid(@Payload() payload: object, @Ctx() context: unknown) {
-        return [payload, context];
-      }
-    }
-    await expect(start({ controllers: [Consumer] })).resolves.toBeDefined();
   });
 });
 

@@ -25,7 +25,7 @@ const down = (): Promise<never> => Promise.reject(new Error('down'));
 
 @Injectable()
 class Payments {
-  @Idempotent('pay:<0>', { maxHold: '2s' })
+  @Idempotent('pay:<0>', { maxHold: '2s', fingerprint: () => null })
   pay(_id: number, work: () => Promise<string>): Promise<string> {
     return work();
   }

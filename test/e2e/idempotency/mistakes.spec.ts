@@ -23,7 +23,7 @@ afterEach(async () => {
 
 function compile(metadata: ModuleMetadata): Promise<TestingModule> {
   [log, runs] = [new ErrorLog(), 0];
-  const imports = [IdempotencyModule.forRoot({ records: memoryRecords(), wait: '1h' })];
+  const imports = [IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords(), wait: '1h' })];
   return Test.createTestingModule({ imports, ...metadata })
     .setLogger(log)
     .compile();
@@ -91,7 +91,7 @@ describe('an Observable that the declaration does not show', () => {
   @Controller()
   class Reports {
     @MessagePattern('rows')
-    @Idempotent('rows:<count>')
+    @Idempotent('rows:<count>', { scope: 'global' })
     rows(count: number) {
       return emit(count);
     }

@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import {
+  applyDecorators,
   Body,
   Controller,
   createParamDecorator,
@@ -9,7 +10,6 @@ import {
   Param,
   ParseIntPipe,
   Post,
-  Req,
   UseGuards,
   ValidationPipe,
   type ExecutionContext,
@@ -17,11 +17,23 @@ import {
   type ModuleMetadata,
 } from '@nestjs/common';
 import { ModuleRef, type AbstractHttpAdapter } from '@nestjs/core';
-import { Args, GraphQLModule, Int, Mutation, Query, Resolver } from '@nestjs/graphql';
+import { OnEvent } from '@nestjs/event-emitter';
+import {
+  Args,
+  Field,
+  GraphQLModule,
+  Int,
+  Mutation,
+  ObjectType,
+  Parent,
+  Query,
+  ResolveField,
+  Resolver,
+} from '@nestjs/graphql';
 import { EventPattern, MessagePattern, Payload, Transport } from '@nestjs/microservices';
 import { Test } from '@nestjs/testing';
 import { ConnectedSocket, MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
-import { ObjectId } from 'bson';
+import { Type } from 'class-transformer';
 import { lastValueFrom } from 'rxjs';
 import { io } from 'socket.io-client';
 import {
@@ -30,16 +42,18 @@ import {
   IdempotencyService,
   Idempotent,
   type IdempotencyModuleOptions,
+  type IdempotentOptions,
 } from '../../../lib/idempotency/index.js';
-import { lockKey } from '../../../lib/index.js';
+import { LockKey, lockKey } from '../../../lib/index.js';
 import { memoryRecords } from '../../../lib/stores/memory/index.js';
 import { testIdempotency } from '../../../lib/testing/index.js';
 import { freePort } from '../../../tools/servers/ports.js';
+import { failureOf } from '../../support/failure.js';
 import { watchEvents } from '../../support/idempotency-events.js';
 import { ErrorLog } from '../../support/nest/application.js';
 import { http1Platforms, listen } from '../../support/nest/platforms.js';
 import { clientOf } from '../../support/nest/rpc-client.js';
-import { Gate, until } from '../../support/time.js';
+import { Gate, nextTurn, until } from '../../support/time.js';
 
 const closing: (() => unknown)[] = [];
 let runs: number;
@@ -74,7 +88,7 @@ const Authenticated = UseGuards({
 const CurrentUser = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(0).user);
 
 type Fields = Record<string, string>;
-type State = Record<'user' | 'session' | 'params', Fields> & { site?: string };
+type State = Record<'user' | 'session', Fields>;
 
 interface Sent {
   readonly path?: string;
@@ -94,68 +108,68 @@ async function serve(app: INestApplication) {
   };
 }
 
-const userId = (request: State) => request.user.id;
+const userId = (request: Partial<State>) => request.user?.id;
+const teamId = (request: State) => request.session.team;
+
+class OrderPath {
+  @Type(() => Number)
+  orderId!: number;
+}
 
 @Controller()
 @Authenticated
 class Refunds {
-  @Post(['orders/:orderId', 'tenants/:tenant/orders/:orderId'])
+  @Post(['orders/:orderId', 'shops/:shop/orders/:orderId'])
   @Idempotent('refund:<orderId>')
   refund(@Param('orderId', ParseIntPipe) orderId: number) {
     return orderId && run();
   }
 
-  @Post('function/:tenant/:orderId')
+  @Post('function/:shop/:orderId')
   @Idempotent((orderId: number) => lockKey`${orderId}`, { name: 'function' })
-  byFunction(@Param('orderId', ParseIntPipe) _orderId: number, @Param('tenant') _tenant: string) {
+  byFunction(@Param('orderId', ParseIntPipe) _orderId: number, @Param('shop') _shop: string) {
     return run();
   }
 
+  @Post('dto/:orderId')
+  @Idempotent('dto:<path.orderId>')
+  byDto(@Param(new ValidationPipe({ transform: true, forbidUnknownValues: false })) path: OrderPath) {
+    return path && run();
+  }
+
+  @Post('entity/:id')
+  @Idempotent('entity:<order.id>')
+  byEntity(@Param('id', { transform: (id: string) => ({ id, refunds: runs }) }) order: object) {
+    return order && run();
+  }
+
   @Post('body')
-  @Idempotent('body:<dto.orderId>')
+  @Idempotent('body:<dto.id>')
   byBody(@Body() dto: object) {
     return dto && run();
   }
 
-  @Post('own-id')
-  @Idempotent('own-id:<order.id>')
-  byOwnId(@Body() order: object) {
-    return order && run();
+  @Post('event')
+  @Idempotent('event:<event.id>', { scope: 'global' })
+  namedLikeEvent(@Body() event: object) {
+    return event && run();
   }
 
-  @Post('account/:id')
-  @Idempotent('account:<ctx.user.householdId>:<id>')
-  ofAccount(@Param('id') id: string) {
+  @Post('tenant/:id')
+  @Idempotent('tenant:<ctx.user.tenantId>:<id>')
+  ofTenant(@Param('id') id: string) {
     return id && run();
   }
 
   @Post('decorator/:id')
-  @Idempotent('decorator:<member.accountId>:<id>')
+  @Idempotent('decorator:<member.tenantId>:<id>')
   byDecorator(@CurrentUser() member: object, @Param('id') id: string) {
     return member && id && run();
   }
 
-  @Post('request/:id')
-  @Idempotent(({ user, params }: State) => lockKey`${user.accountId!}:${params.id!}`, { name: 'request' })
-  byRequest(@Req() _request: object) {
-    return run();
-  }
-
-  @Post('accounts/:accountId/:id')
-  @Idempotent('path:<accountId>:<id>')
-  byPath(@Param('accountId') accountId: string, @Param('id') id: string) {
-    return accountId && id && run();
-  }
-
-  @Post('webhook')
-  @Idempotent('webhook:<event.id>')
-  webhook(@Body() event: object) {
-    return event && run();
-  }
-
-  @Post('notice')
-  @Idempotent((payload: { event_id: string }) => payload.event_id, { name: 'notice' })
-  notice(@Body() _payload: object) {
+  @Post('own-header')
+  @Idempotent('own-header:<ctx.headers.idempotency-key>')
+  byOwnHeader() {
     return run();
   }
 
@@ -166,14 +180,8 @@ class Refunds {
   }
 
   @Post('team/:id')
-  @Idempotent('team:<id>', { scope: (request: State) => request.session.team })
+  @Idempotent('team:<id>', { scope: teamId })
   ofTeam(@Param('id') id: string) {
-    return id && run();
-  }
-
-  @Post('both/:id')
-  @Idempotent('both:<ctx.org>:<id>', { scope: (request: State) => request.session.team })
-  ofTeamInAccount(@Param('id') id: string) {
     return id && run();
   }
 
@@ -183,183 +191,129 @@ class Refunds {
     return id && run();
   }
 
-  @Post('typo')
-  @Idempotent('typo:<event.id>', { fingerprint: (event: Fields) => event.ammount })
-  typo(@Body() event: object) {
-    return event && run();
-  }
-
-  @Post('switch')
-  @Idempotent(header('Idempotency-Key', { scope: userId }), { scope: userId })
-  switchAccount() {
-    return run();
+  @Post('optional')
+  @Idempotent('optional:<dto.id>', { fingerprint: (dto: Fields) => dto.coupon })
+  optional(@Body() dto: object) {
+    return dto && run();
   }
 
   @Post('header')
-  @Idempotent(header('Idempotency-Key', { scope: userId }), {
-    fingerprint: () => undefined,
-  })
+  @Idempotent(header('Idempotency-Key'), { fingerprint: () => undefined })
   byHeader() {
     return run();
+  }
+
+  @Post('header-in-team')
+  @Idempotent(header('Idempotency-Key', { scope: userId }), { scope: teamId })
+  byHeaderInTeam() {
+    return run();
+  }
+}
+
+@Controller('override')
+@Authenticated
+class AuditedRefunds {
+  @Post(':id')
+  @Idempotent('override:<id>')
+  refund(@Param('id') id: string) {
+    return id && run();
+  }
+}
+
+@Controller('override')
+class Override extends AuditedRefunds {
+  @Post(':id')
+  override refund(@Param('id') id: string) {
+    return super.refund(id);
   }
 }
 
 const as = (user: unknown): Sent => ({ state: { user } });
 const [ALICE, BOB] = [as({ id: 'alice' }), as({ id: 'bob' })];
-const member = (id: string, accountId = 'a1'): Sent => as({ id, accountId, householdId: accountId });
+const member = (id: string): Sent => as({ id, tenantId: 'acme' });
+const inTeam = (team: number, id = 'alice'): Sent => ({ state: { user: { id }, session: { team } } });
 const keyed = (sent: Sent): Sent => ({ ...sent, headers: { 'idempotency-key': 'k' } });
+const withBody = (body: unknown): Sent => ({ body });
+const UUID = '3f2b8c1e-6d0a-4b7e-9a55-0c1d2e3f4a5b';
 
-type Pair = [name: string, path: string, first: Sent, second: Sent];
+/** The part that differs, if any. A request is Alice's, unless it says otherwise. */
+type Pair = [name: string, path: string, first: Sent, second: Sent, difference?: string];
 
 const OTHER_REQUESTS: Pair[] = [
-  ['another user', '/orders/7', ALICE, BOB],
-  ['no user', '/orders/7', ALICE, {}],
-  ['another subject of a token', '/orders/7', as({ sub: 1, iat: 1 }), as({ sub: 2, iat: 1 })],
-  ['a user that is a string', '/orders/7', as('alice'), as('bob')],
-  ['a user with an unusual ID', '/orders/7', as({ badge: 1, org: { id: 1 } }), as({ badge: 2, org: { id: 1 } })],
-  [
-    'a nested user',
-    '/orders/7',
-    { state: { auth: { payload: { sub: 1 } } } },
-    { state: { auth: { payload: { sub: 2 } } } },
-  ],
-  ['another tenant of the user', '/orders/7', as({ id: 1, tenantId: 1 }), as({ id: 1, tenantId: 2 })],
-  ['another organization', '/orders/7', as({ id: 1, activeOrg: { id: 1 } }), as({ id: 1, activeOrg: { id: 2 } })],
-  ['another tenant on the request', '/orders/7', { state: { tenant: 'a' } }, { state: { tenant: 'b' } }],
-  ['another tenant in a header', '/orders/7', { headers: { 'x-tenant-id': 'a' } }, { headers: { 'x-tenant-id': 'b' } }],
-  ['another tenant in the path', '/tenants/a/orders/7', {}, { path: '/tenants/b/orders/7' }],
-  ['the same under a key function', '/function/a/7', {}, { path: '/function/b/7' }],
-  ['a member of an account that the key does not name', '/orders/1', member('1', '1'), member('2', '1')],
-  ['an outsider who names the account in the path', '/accounts/a1/7', member('alice'), member('eve', 'a')],
-  ['users who are not known as members', '/accounts/a1/7', ALICE, BOB],
-  ['another amount', '/orders/7', { body: { amount: 1 } }, { body: { amount: 2 } }],
-  ['another forwarded user', '/orders/7', { body: { user: { sub: 1 } } }, { body: { user: { sub: 2 } } }],
-  ['another token, if only that tells the caller', '/orders/7', { body: { jwt: 'a' } }, { body: { jwt: 'b' } }],
-  ['an outsider whose tenant has the ID of the order', '/accounts/a1/7', member('alice'), as({ id: 'eve', orgId: 7 })],
-  ['a tenant in a header, after none', '/orders/7', ALICE, { ...ALICE, headers: { 'x-tenant-id': 'b' } }],
-  ['no amount', '/orders/7', { body: { amount: 1 } }, {}],
-  ['another query', '/orders/7?amount=1', {}, { path: '/orders/7?amount=2' }],
-  ['another amount beside the key', '/body', { body: { orderId: 7, amount: 1 } }, { body: { orderId: 7, amount: 2 } }],
-  [
-    "a user's other amount beside an id",
-    '/own-id',
-    { ...ALICE, body: { id: 7, amount: 1 } },
-    { ...ALICE, body: { id: 7 } },
-  ],
-  ["another tenant's event", '/webhook', { ...ALICE, body: { id: 1 } }, { ...BOB, body: { id: 1 } }],
-  ['another amount for a public result', '/public/7', { body: [1] }, { body: [2] }],
-  [
-    "another result of the route's scope",
-    '/team/7',
-    { state: { session: { team: 1 } } },
-    { state: { session: { team: 2 } } },
-  ],
-  ['another user, despite a fingerprint', '/any-content/7', ALICE, BOB],
-  ['a fingerprint that is undefined', '/typo', { body: { id: 1, amount: 1 } }, { body: { id: 1, amount: 2 } }],
-  ['the same under a header', '/header', keyed({ ...ALICE, body: [1] }), keyed({ ...ALICE, body: [2] })],
-  ['a header after a switch of account', '/header', keyed(member('alice', 'a1')), keyed(member('alice', 'a2'))],
+  ['another user', '/orders/7', ALICE, BOB, 'caller'],
+  ["a member of the key's tenant", '/tenant/7', member('alice'), member('bob'), 'caller'],
+  ['the same through a custom decorator', '/decorator/7', member('alice'), member('bob'), 'caller'],
+  ["another user's header in a template", '/own-header', keyed(ALICE), keyed(BOB), 'caller'],
+  ['the same user in another team', '/team/7', inTeam(1), inTeam(2), 'caller'],
+  ['the same under a header', '/header-in-team', keyed(inTeam(1)), keyed(inTeam(2)), 'caller'],
+  ['another user, despite a fingerprint', '/any-content/7', ALICE, BOB, 'caller'],
+  ['another user of an override', '/override/7', ALICE, BOB, 'caller'],
+  ['another amount for an override', '/override/7', withBody([10]), withBody([999]), 'body'],
+  ['another shop in the path', '/shops/a/orders/7', {}, { path: '/shops/b/orders/7' }, 'path'],
+  ['the same under a key function', '/function/a/7', {}, { path: '/function/b/7' }, 'path'],
+  ['another query', '/orders/7?amount=1', {}, { path: '/orders/7?amount=2' }, 'query'],
+  ['another amount', '/orders/7', withBody({ amount: 10 }), withBody({ amount: 999 }), 'body'],
+  ['no amount', '/orders/7', withBody({ amount: 10 }), {}, 'body'],
+  ['another timestamp', '/orders/7', withBody({ timestamp: 1 }), withBody({ timestamp: 2 }), 'body'],
+  ['another amount beside an id', '/body', withBody({ id: 7, amount: 10 }), withBody({ id: 7, amount: 999 }), 'body'],
+  ['the same if it is named event', '/event', withBody({ id: 7, amount: 10 }), withBody({ id: 7, amount: 9 }), 'body'],
+  ['a fingerprint that is undefined', '/optional', withBody({ id: 1, amount: 1 }), withBody({ id: 1 }), 'body'],
+  ['the same under a header', '/header', keyed(withBody([1])), keyed(withBody([2])), 'body'],
+  ['a fingerprint after one that was undefined', '/optional', withBody({ id: 1 }), withBody({ id: 1, coupon: 'x' })],
 ];
 
 const REPEATS: Pair[] = [
-  ['a refreshed token', '/orders/7', as({ sub: 1, iat: 1, jti: 'a' }), as({ sub: 1, iat: 2, jti: 'b' })],
-  [
-    'the same with an unusual ID',
-    '/orders/7',
-    as({ badge: 1, exp: 1, accessToken: 'a' }),
-    as({ badge: 1, exp: 2, accessToken: 'b' }),
-  ],
-  [
-    'a user whom the first call has changed',
-    '/orders/7',
-    as({ id: 1, email: 'a', balance: 0 }),
-    as({ id: 1, email: 'b', balance: 9 }),
-  ],
-  ['a new token in the query', '/orders/7?access_token=a', ALICE, { ...ALICE, path: '/orders/7?access_token=b' }],
-  [
-    'a forwarded user with a new token',
-    '/orders/7',
-    { body: { user: { sub: 1, iat: 1 }, jwt: 'a' } },
-    { body: { user: { sub: 1, iat: 2 }, jwt: 'b' } },
-  ],
-  [
-    'a user whom the first call has given an organization',
-    '/orders/7',
-    as({ id: 1, orgId: null }),
-    as({ id: 1, orgId: 9 }),
-  ],
-  ['the same under a header', '/header', keyed(as({ id: 1 })), keyed(as({ id: 1, stripeAccountId: 'a' }))],
-  [
-    'a header with a scope of its own, after a switch of account',
-    '/switch',
-    keyed(member('alice', 'a1')),
-    keyed(member('alice', 'a2')),
-  ],
-  [
-    'a redelivery from Stripe under any key',
-    '/own-id',
-    { ...BOB, body: { id: 1, pending_webhooks: 2 } },
-    { ...BOB, body: { id: 1, pending_webhooks: 1 } },
-  ],
+  ['a refreshed token', '/decorator/7', as({ id: 1, tenantId: 1, iat: 1 }), as({ id: '1', tenantId: 1, iat: 2 })],
   ['new credentials', '/orders/7', { headers: { authorization: 'a' } }, { headers: { authorization: 'b' } }],
+  ['a rotated cookie', '/orders/7', { headers: { cookie: 'sid=a' } }, { headers: { cookie: 'sid=b' } }],
   ['another spelling that a pipe parses', '/orders/7', {}, { path: '/orders/007' }],
   ['the same under a key function', '/function/a/7', {}, { path: '/function/a/007' }],
+  ['the same in a DTO', '/dto/7', {}, { path: '/dto/007' }],
+  ['an entity that the first call has changed', '/entity/7', {}, {}],
+  ['a UUID in the other case', '/body', withBody({ id: UUID }), withBody({ id: UUID.toUpperCase() })],
   [
     'another order of fields',
     '/orders/7?a=1&b=2',
-    { body: { a: 1, b: 2 } },
+    withBody({ a: 1, b: 2 }),
     { path: '/orders/7?b=2&a=1', body: { b: 2, a: 1 } },
   ],
-  ['an empty body instead of none', '/orders/7', {}, { body: {} }],
-  [
-    'a new timestamp and nonce',
-    '/orders/7?ts=1',
-    { body: { timestamp: 1, nonce: 1 } },
-    { path: '/orders/7?ts=2', body: { timestamp: 2 } },
-  ],
-  ['a member, if the key reads the user', '/account/7', member('alice'), member('bob')],
-  ['a member, through a custom decorator', '/decorator/7', member('alice'), member('bob')],
-  ['a member, through a key function', '/request/7', member('alice'), member('bob')],
-  ['a member, through the path', '/accounts/a1/7', member('alice'), member('bob')],
-  [
-    'a redelivered event',
-    '/webhook',
-    { body: { id: 1, pending: 2 } },
-    { path: '/webhook?try=2', body: { id: 1, pending: 1 } },
-  ],
-  [
-    'the same from an authenticated sender',
-    '/webhook',
-    { ...BOB, body: { id: 1, at: 1 } },
-    { ...BOB, body: { id: 1, at: 2 } },
-  ],
-  ['the same with another name', '/notice', { body: { event_id: 'e', at: 1 } }, { body: { event_id: 'e', at: 2 } }],
-  ['anybody, if the result is public', '/public/7', ALICE, BOB],
-  [
-    "a user with the route's scope",
-    '/team/7',
-    { state: { user: 1, session: { team: 1 } } },
-    { state: { user: 2, session: { team: 1 } } },
-  ],
-  ['any content, if the fingerprint is null', '/any-content/7', { body: [1] }, { body: [2] }],
+  ['an empty body instead of none', '/orders/7', {}, withBody({})],
+  ['anybody, if the result is public', '/public/7', ALICE, as(undefined)],
+  ["another user with the route's scope", '/team/7', inTeam(1), inTeam(1, 'bob')],
+  ['any content, if the fingerprint is null', '/any-content/7', withBody([1]), { path: '/any-content/7?a', body: [2] }],
 ];
 
 async function start(adapter?: AbstractHttpAdapter, options?: Partial<IdempotencyModuleOptions>) {
-  const app = (await compile({ controllers: [Refunds] }, options)).createNestApplication(adapter!);
+  const module = await compile({ controllers: [Refunds, Override] }, { scope: userId, ...options });
+  const app = module.createNestApplication(adapter!);
   const events = watchEvents(app.get(IdempotencyService));
   return { events, send: await serve(app) };
 }
 
-async function expectSecond(status: number, [, path, first, second]: Pair, started = start()) {
-  const { send, events } = await started;
-  expect(await send({ path, ...first })).toEqual({ status: 201, body: '1' });
-  expect(await send({ path, ...second })).toMatchObject({ status });
-  expect(await send({ path, ...first })).toEqual({ status: 201, body: '1' });
+async function expectSecond(status: number, [, path, first, second, difference]: Pair, adapter: AbstractHttpAdapter) {
+  const { send, events } = await start(adapter);
+  expect(await send({ path, ...ALICE, ...first })).toEqual({ status: 201, body: '1' });
+  expect(await send({ path, ...ALICE, ...second })).toMatchObject({ status });
+  expect(await send({ path, ...ALICE, ...first })).toEqual({ status: 201, body: '1' });
   expect(events).toEqual(['executed', status === 422 ? 'mismatch' : 'replayed', 'replayed']);
+  expect(log.warnings).toEqual(difference ? [expect.stringContaining(`its ${difference} is not`)] : []);
 }
 
 describe.each(http1Platforms)('on %s', (_, { adapter }) => {
-  it.each(OTHER_REQUESTS)('refuses %s', (...pair) => expectSecond(422, pair, start(adapter())));
-  it.each(REPEATS)('replays to %s', (...pair) => expectSecond(201, pair, start(adapter())));
+  it.each(OTHER_REQUESTS.map((pair) => [pair[0], pair] as const))('refuses %s', (_name, pair) =>
+    expectSecond(422, pair, adapter()),
+  );
+  it.each(REPEATS.map((pair) => [pair[0], pair] as const))('replays to %s', (_name, pair) =>
+    expectSecond(201, pair, adapter()),
+  );
+});
+
+it('refuses a body that no parser has read, unless a fingerprint replaces it', async () => {
+  const { send } = await start();
+  const sent = { ...ALICE, body: 10, headers: { 'content-type': 'application/xml' } };
+  expect([(await send({ path: '/orders/7', ...sent })).status, runs]).toEqual([415, 0]);
+  expect(log.warnings).toEqual([expect.stringContaining('Set fingerprint')]);
+  expect((await send({ path: '/any-content/7', ...sent })).status).toBe(201);
 });
 
 it('refuses another user who has waited for the first, and logs what differs', async () => {
@@ -381,111 +335,109 @@ it('refuses another user, although the outcome was too large to store', async ()
   expect(statuses).toEqual([201, 422, 410]);
 });
 
-it('reads a user whose ID and tenant are getters, as in a model of Mongoose', async () => {
-  const id = new ObjectId();
-  let tenant = new ObjectId();
-  const user = Object.create(Object.defineProperties({}, { _id: { get: () => id }, tenantId: { get: () => tenant } }));
-  const app = (await compile({ controllers: [Refunds] })).createNestApplication();
-  app.use((request: object, _: unknown, next: () => void) => {
-    Object.assign(request, { user });
-    next();
+describe('a scope', () => {
+  it.each([
+    ['/orders/7', undefined],
+    ['/orders/7', null],
+    ['/orders/7', ''],
+    ['/header', undefined],
+  ])('that returns nothing gives 500, and the error names the option for webhooks: %s, %p', async (path, id) => {
+    const { send } = await start();
+    const response = await send({ path, ...keyed(as({ id })) });
+    expect([response.status, runs, log.errors]).toEqual([500, 0, [expect.stringContaining('set webhook: true')]]);
+    expect(response.body).not.toContain('webhook');
   });
-  const send = await serve(app);
-  const statuses = [await send({ path: '/orders/7' }), await send({ path: '/orders/7' })].map(({ status }) => status);
-  tenant = new ObjectId();
-  expect([...statuses, (await send({ path: '/orders/7' })).status]).toEqual([201, 201, 422]);
-});
 
-describe("the module's scope", () => {
-  const scope = ({ site, session, user }: State) => (site ? `${site}:${user.id}` : session?.userId);
-  const session = (userId: string, user?: object): Sent => ({ state: { session: { userId }, user } });
-  const onSite = (site: string, id: string): Sent => ({ state: { site, user: { id, householdId: 'h' } } });
-
-  it.each<[...Pair, number]>([
-    ['separates sessions', '/orders/7', session('alice'), session('bob'), 422],
-    ['replaces the user', '/orders/7', session('alice', { id: 1 }), session('alice', { id: 2 }), 201],
-    ['lets the members of an account share', '/account/7', onSite('1', '1'), onSite('1', '2'), 201],
-    ['separates equal accounts of two sites', '/account/7', onSite('1', '1'), onSite('2', '2'), 422],
-    ['may have no result for a webhook', '/webhook', { body: { id: 1, at: 1 } }, { body: { id: 1, at: 2 } }, 201],
-    ['leaves users apart if it has no result', '/orders/7', ALICE, BOB, 422],
-    [
-      'leaves cookies apart if it has no result',
-      '/orders/7',
-      { headers: { cookie: 'connect.sid=a' } },
-      { headers: { cookie: 'connect.sid=b' } },
-      422,
-    ],
-    [
-      'tells a user from a webhook',
-      '/own-id',
-      { ...session('alice'), body: { id: 1, amount: 1 } },
-      { ...session('alice'), body: { id: 1 } },
-      422,
-    ],
-    [
-      'yields to that of a route whose key names an account',
-      '/both/7',
-      { state: { org: 1, session: { team: 1 } } },
-      { state: { org: 1, session: { team: 2 } } },
-      422,
-    ],
-    [
-      'ignores the other cookies of a guest',
-      '/orders/7',
-      { headers: { cookie: 'sid=1; _ga=a' } },
-      { headers: { cookie: '_ga=b; sid=1' } },
-      201,
-    ],
-    [
-      'ignores the credentials of a webhook',
-      '/notice',
-      { body: { event_id: 'e' }, headers: { authorization: 'a' } },
-      { body: { event_id: 'e' } },
-      201,
-    ],
-    [
-      'leaves the tenants of a user apart',
-      '/orders/7',
-      session('alice', { orgId: 1 }),
-      session('alice', { orgId: 2 }),
-      422,
-    ],
-    ['does not apply to a public result', '/public/7', session('alice'), session('bob'), 201],
-  ])('%s', (name, path, first, second, status) =>
-    expectSecond(status, [name, path, first, second], start(undefined, { scope })),
-  );
-
-  it('refuses a request for which it returns an object', async () => {
+  it('that returns an object gives 400', async () => {
     const { send } = await start(undefined, { scope: (request: { user: never }) => request.user });
-    expect(await send({ path: '/orders/7', ...ALICE })).toMatchObject({ status: 400 });
-    expect(runs).toBe(0);
+    expect([(await send({ path: '/orders/7', ...ALICE })).status, runs]).toEqual([400, 0]);
   });
 
-  @Controller()
-  @Authenticated
-  class Orders {
-    @Post('orders')
-    @Idempotent(header('Idempotency-Key'))
-    create() {
-      return run();
+  function ordersWith(options?: IdempotentOptions) {
+    @Controller()
+    @Authenticated
+    class Orders {
+      @Post('orders')
+      @Idempotent(header('Idempotency-Key'), options)
+      create() {
+        return run();
+      }
     }
+    return Orders;
   }
 
-  it('is the default of header()', async () => {
-    const send = await serve((await compile({ controllers: [Orders] }, { scope })).createNestApplication());
+  it.each([
+    ['the module', {}, { scope: userId }],
+    ['the decorator', { scope: userId }, {}],
+    ['both', { scope: userId }, { scope: userId }],
+  ])('of %s gives each caller of header() their own keys', async (_, options, ofModule) => {
+    const send = await serve((await compile({ controllers: [ordersWith(options)] }, ofModule)).createNestApplication());
     const responses = [];
-    for (const sent of [session('alice'), session('bob'), session('alice'), {}])
-      responses.push(await send({ path: '/orders', ...keyed(sent) }));
-    expect(responses).toMatchObject([{ body: '1' }, { body: '2' }, { body: '1' }, { status: 400 }]);
+    for (const sent of [ALICE, BOB, ALICE]) responses.push(await send({ path: '/orders', ...keyed(sent) }));
+    expect(responses).toMatchObject([{ body: '1' }, { body: '2' }, { body: '1' }]);
   });
 
-  it('or that of header() is required at start-up', async () => {
-    await expect((await compile({ controllers: [Orders] })).init()).rejects.toThrow('scope is undefined');
+  it('must be named in header() if the decorator and the module have different ones', async () => {
+    const module = await compile({ controllers: [ordersWith({ scope: teamId })] }, { scope: userId });
+    await expect(module.init()).rejects.toThrow("header('Idempotency-Key', { scope })");
   });
 
-  it('is not needed by a test that calls the handler directly', async () => {
-    const app = await (await compile({ controllers: [Orders] }, testIdempotency())).init();
+  it('is not needed by a test that calls the handler directly, but by one that sends a request', async () => {
+    const Orders = ordersWith();
+    const app = (await compile({ controllers: [Orders] }, testIdempotency())).createNestApplication();
+    const send = await serve(app);
     expect(await app.get(Orders).create()).toBe(1);
+    expect((await send({ path: '/orders', ...keyed(ALICE) })).status).toBe(500);
+    expect(String(log.errors)).toContain('{ ...testIdempotency(), scope }');
+  });
+});
+
+describe('the start-up', () => {
+  @Controller()
+  class Handlers {
+    @Post('template')
+    @Idempotent('template:<ctx.user.id>')
+    template() {}
+
+    @Post('header')
+    @Idempotent(header('Idempotency-Key'))
+    header() {}
+
+    @Mutation(() => Int)
+    @Idempotent(() => 'k', { name: 'resolver' })
+    resolver() {}
+
+    @MessagePattern('request')
+    @Idempotent('request:<id>')
+    request(id: string) {
+      return id;
+    }
+
+    @SubscribeMessage('gateway')
+    @Idempotent('gateway:<id>')
+    gateway(_client: object, id: string) {
+      return id;
+    }
+
+    @EventPattern('event')
+    @Idempotent('event:<0>')
+    event(_id: string, _context: object) {}
+
+    @Post('webhook')
+    @Idempotent('webhook:<0>', { webhook: true })
+    webhook(_id: string) {}
+
+    @Idempotent('service:<0>')
+    service(_id: string, _amount: number) {}
+  }
+
+  it.each([
+    ['without', {}, ['template', 'header', 'resolver', 'request', 'gateway', 'service']],
+    ['with', { scope: userId }, ['request', 'gateway', 'service']],
+  ])('lists all that lacks a declaration in one error, %s a scope of the module', async (_, options, expected) => {
+    const { message } = await failureOf((await compile({ controllers: [Handlers] }, options)).init());
+    expect([...message.matchAll(/ on Handlers\.(\w+)/g)].map(([, name]) => name)).toEqual(expected);
+    expect(message).toContain("scope: 'global'");
   });
 });
 
@@ -505,7 +457,9 @@ it('a resolver replays to the same user with the same arguments', async () => {
     }
   }
   const graphql = GraphQLModule.forRoot<ApolloDriverConfig>({ driver: ApolloDriver, autoSchemaFile: true });
-  const send = await serve((await compile({ imports: [graphql], providers: [Payments] })).createNestApplication());
+  const send = await serve(
+    (await compile({ imports: [graphql], providers: [Payments] }, { scope: userId })).createNestApplication(),
+  );
   const refund = async (sent: Sent, amount: string) => {
     const body = { query: `mutation { refund(id: "7", amount: "${amount}") }` };
     const { data, errors } = JSON.parse((await send({ ...sent, path: '/graphql', body })).body);
@@ -520,10 +474,47 @@ it('a resolver replays to the same user with the same arguments', async () => {
   expect(results).toEqual([1, ...Array(2).fill(expect.stringContaining('a different request')), 1]);
 });
 
+it.each([
+  [[], expect.stringContaining('fieldResolverEnhancers'), 0],
+  [['interceptors'], expect.stringContaining('a different request'), 1],
+] as const)(
+  'a field resolver with the enhancers %j does not replay to another user',
+  async (enhancers, message, count) => {
+    @ObjectType(`Order${enhancers.length}`)
+    class Order {
+      @Field(() => Int)
+      id!: number;
+    }
+    @Resolver(() => Order)
+    @Authenticated
+    class Orders {
+      @Query(() => Order)
+      order() {
+        return { id: 7 };
+      }
+
+      @ResolveField(() => Int)
+      @Idempotent('refund:<order.id>')
+      refund(@Parent() order: Order) {
+        return order && run();
+      }
+    }
+    const options = { driver: ApolloDriver, autoSchemaFile: true, fieldResolverEnhancers: [...enhancers] };
+    const imports = [GraphQLModule.forRoot<ApolloDriverConfig>(options)];
+    const send = await serve(
+      (await compile({ imports, providers: [Orders] }, { scope: userId })).createNestApplication(),
+    );
+    const refund = (sent: Sent) => send({ ...sent, path: '/graphql', body: { query: '{ order { refund } }' } });
+    await refund(ALICE);
+    expect([JSON.parse((await refund(BOB)).body).errors[0].message, runs]).toEqual([message, count]);
+  },
+);
+
 it.each(['socket', 'plain', 'custom'])(
   'a gateway replays to the same user with the same message: %s',
   async (event) => {
-    const SocketUser = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(0).data.user);
+    const Amount = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(1).amount);
+    const scope = (client: { data: State }) => client.data.user.id;
     @WebSocketGateway()
     class Gateway {
       handleConnection(client: { data: { user?: object }; handshake: { auth: Fields } }) {
@@ -531,26 +522,24 @@ it.each(['socket', 'plain', 'custom'])(
       }
 
       @SubscribeMessage('socket')
-      @Idempotent('socket:<order.id>')
+      @Idempotent('socket:<order.id>', { scope })
       bySocket(@MessageBody() order: object, @ConnectedSocket() _client: object) {
         return order && run();
       }
 
       @SubscribeMessage('plain')
-      @Idempotent('plain:<order.id>')
+      @Idempotent('plain:<order.id>', { scope })
       plain(_client: object, order: object) {
         return order && run();
       }
 
       @SubscribeMessage('custom')
-      @Idempotent('custom:<order.id>')
-      custom(@MessageBody() order: object, @SocketUser() _user: object) {
-        return order && run();
+      @Idempotent('custom:<id>', { scope })
+      custom(@MessageBody('id') id: number, @Amount() _amount: number) {
+        return id && run();
       }
     }
-    const app = (
-      await compile({ providers: [Gateway] }, { scope: ({ headers }: { headers: Fields }) => headers['x-client'] })
-    ).createNestApplication();
+    const app = (await compile({ providers: [Gateway] })).createNestApplication();
     const url = await listen(app);
     closing.push(() => app.close());
     const refund = (name: string, amount: number) =>
@@ -573,17 +562,24 @@ it('a microservice compares the payload of a request, but not that of an event',
   class Order {
     id!: number;
   }
+  const Amount = createParamDecorator((_, context: ExecutionContext) => context.getArgByIndex(0).amount);
   @Controller()
   class Payments {
     @MessagePattern('pay')
-    @Idempotent('pay:<order.id>')
+    @Idempotent('pay:<order.id>', { scope: 'global' })
     pay(@Payload(new ValidationPipe({ transform: true, forbidUnknownValues: false })) order: Order) {
       return order && run();
     }
 
     @MessagePattern('fields')
-    @Idempotent('fields:<id>')
+    @Idempotent('fields:<id>', { scope: 'global' })
     fields(@Payload('id') id: number, @Payload('amount') _amount: number) {
+      return id && run();
+    }
+
+    @MessagePattern('custom')
+    @Idempotent('custom:<id>', { scope: 'global' })
+    custom(@Payload('id') id: number, @Amount() _amount: number) {
       return id && run();
     }
 
@@ -603,15 +599,15 @@ it('a microservice compares the payload of a request, but not that of an event',
     () => client.close(),
     () => app.close(),
   );
-  for (const pattern of ['pay', 'fields']) {
+  for (const pattern of ['pay', 'fields', 'custom']) {
     const pay = (order: object) =>
       lastValueFrom(client.send(pattern, { id: 7, ...order })).catch((error: unknown) => (error as Fields).code);
-    const results = [await pay({ amount: 1 }), await pay({ amount: 2 }), await pay({ amount: 1, timestamp: 2 })];
+    const results = [await pay({ amount: 1 }), await pay({ amount: 2 }), await pay({ amount: 1 })];
     expect(results).toEqual([runs, 'IDEMPOTENCY_MISMATCH', runs]);
   }
   for (const published of [1, 2]) client.emit('paid', { id: 7, published });
-  await until(() => events.length === 8);
-  expect(events.slice(6).sort()).toEqual(['executed', 'replayed']);
+  await until(() => events.length === 11);
+  expect(events.slice(9).sort()).toEqual(['executed', 'replayed']);
 });
 
 describe('a service', () => {
@@ -638,6 +634,63 @@ describe('a service', () => {
     const instances = [await provide('pay:<order.id>'), await provide('pay:<order.id>', { fingerprint: () => null })];
     for (const id of [7, 8]) for (const each of instances.reverse()) await each.pay({ id, amount: 1 });
     expect(runs).toBe(2);
+  });
+
+  it('keeps its records when it gets a fingerprint, and compares that from then on', async () => {
+    const before = await provide('add:<order.id>');
+    const after = await provide('add:<order.id>', { fingerprint: (order: Fields) => order.amount });
+    gate = new Gate();
+    const first = before.pay({ id: 7, amount: 10 });
+    await gate.reached;
+    const waiting = after.pay({ id: 7, amount: 10 });
+    await nextTurn();
+    gate.open();
+    expect([await first, await waiting, await after.pay({ id: 8, amount: 10 })]).toEqual([1, 1, 2]);
+    await expect(after.pay({ id: 8, amount: 999 })).rejects.toMatchObject({ code: 'IDEMPOTENCY_MISMATCH' });
+  });
+
+  it('does not take a fingerprint of null for a record from before it had one', async () => {
+    const payments = await provide('null:<order.id>', { fingerprint: (order: Fields) => order.amount || null });
+    await payments.pay({ id: 7, amount: 0 });
+    await expect(payments.pay({ id: 7, amount: 999 })).rejects.toMatchObject({ code: 'IDEMPOTENCY_MISMATCH' });
+  });
+
+  describe('whose template leaves out a parameter', () => {
+    function refundsWith(use: Parameters<typeof Idempotent>, ...others: MethodDecorator[]) {
+      class Refunds {
+        @applyDecorators(Idempotent(...use) as MethodDecorator, ...others)
+        async refund(tenant: string, @LockKey('orderId') id: number, { amount }: { amount: number }) {
+          return [tenant, id, amount];
+        }
+      }
+      return Refunds;
+    }
+
+    it.each([
+      ['refund:<orderId>', 'tenant, amount'],
+      ['refund:<tenant>:<1>', 'amount'],
+      ['refund:<amount>:<id>', 'tenant'],
+    ])('is refused, also if the start-up does not see it: %s', async (template, unread) => {
+      const Refunds = refundsWith([template]);
+      const message = `Refunds.refund (${unread}): the key leaves out`;
+      await expect((await compile({ providers: [Refunds] })).init()).rejects.toThrow(message);
+      const late = await (await (await compile({})).init()).get(ModuleRef).create(Refunds);
+      await expect(late.refund('acme', 7, { amount: 10 })).rejects.toThrow(message);
+    });
+
+    it.each<[string, Parameters<typeof Idempotent>, ...MethodDecorator[]]>([
+      ['the template reads a part of each', ['refund:<tenant>:<orderId>:<2.amount>']],
+      ['it has a fingerprint', ['refund:<orderId>', { fingerprint: () => null }]],
+      ['it handles an event', ['refund:<orderId>'], OnEvent('refund')],
+    ])('runs if %s', async (_, use, ...others) => {
+      const Refunds = refundsWith(use, ...others);
+      const app = await (await compile({ providers: [Refunds] })).init();
+      expect(await app.get(Refunds).refund('acme', 7, { amount: 10 })).toEqual(['acme', 7, 10]);
+    });
+  });
+
+  it('cannot be a webhook', async () => {
+    await expect(provide('pay:<order.id>', { webhook: true })).rejects.toThrow('webhook: true declares a route');
   });
 
   it('cannot have <ctx.…> in its key, even if the start-up does not see it', async () => {

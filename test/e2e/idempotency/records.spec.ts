@@ -32,7 +32,7 @@ class Billing {
   readonly region = 'eu';
   runs = 0;
 
-  @Idempotent('refund:<0>')
+  @Idempotent('refund:<0>', { fingerprint: () => null })
   async refund(_orderId: number | string, gate?: Gate): Promise<number> {
     await gate?.pass();
     return (this.runs += 1);
@@ -67,7 +67,7 @@ class Orders {
 }
 
 async function boot(options: Partial<IdempotencyModuleOptions> = {}, { isAdmin = false } = {}) {
-  const imports = [IdempotencyModule.forRoot({ records: memoryRecords(), ...options })];
+  const imports = [IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords(), ...options })];
   const module = Test.createTestingModule({
     imports,
     ...(!isAdmin && { providers: [Billing], controllers: [Orders] }),

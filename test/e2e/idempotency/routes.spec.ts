@@ -124,7 +124,7 @@ slowAfterFirst(describe, http1Platforms)('on %s', (_, { adapter }) => {
     runs = 0;
     gate = new Gate();
     const module = Test.createTestingModule({
-      imports: [IdempotencyModule.forRoot({ records: memoryRecords() })],
+      imports: [IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })],
       controllers: [Payments, Tenants],
     });
     const testing = await module.setLogger(silent).compile();
@@ -222,7 +222,7 @@ it('keeps two Fastify routes apart that differ only in their constraints', async
     }
     return Orders;
   });
-  const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const imports = [IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })];
   const module = await Test.createTestingModule({ imports, controllers }).setLogger(silent).compile();
   const app = await module.createNestApplication<NestFastifyApplication>(new FastifyAdapter()).init();
   const bodies = [];
@@ -233,7 +233,7 @@ it('keeps two Fastify routes apart that differ only in their constraints', async
 });
 
 it('refuses an unparsed body that HTTP/2 sends without a length', async () => {
-  const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const imports = [IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })];
   const module = await Test.createTestingModule({ imports, controllers: [Payments] })
     .setLogger(silent)
     .compile();

@@ -52,7 +52,7 @@ class Orders {
 
 async function start(adapter?: AbstractHttpAdapter, records = memoryRecords()) {
   runs = 0;
-  const imports = [IdempotencyModule.forRoot({ records })];
+  const imports = [IdempotencyModule.forRoot({ scope: () => 'user', records })];
   const module = Test.createTestingModule({ imports, controllers: [Orders] }).setLogger(silent);
   app = (await module.compile()).createNestApplication(adapter!);
   const url = await listen(app);

@@ -44,7 +44,7 @@ class Orders {
 
   @MessagePattern('message')
   @UseInterceptors(TIMEOUT)
-  @Idempotent('message')
+  @Idempotent('message', { scope: 'global' })
   async message(): Promise<number> {
     return (runs += 1);
   }
@@ -80,7 +80,7 @@ async function compile({ hasGraphql = false, failure = undefined as Error | unde
   const graphql = () => GraphQLModule.forRoot<ApolloDriverConfig>({ driver: ApolloDriver, autoSchemaFile: true });
   const log = new ErrorLog();
   const module = await Test.createTestingModule({
-    imports: [IdempotencyModule.forRoot({ records }), ...(hasGraphql ? [graphql()] : [])],
+    imports: [IdempotencyModule.forRoot({ scope: () => 'user', records }), ...(hasGraphql ? [graphql()] : [])],
     controllers: [Orders],
     providers: hasGraphql ? [Totals] : [],
   })

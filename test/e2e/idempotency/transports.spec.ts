@@ -31,7 +31,7 @@ async function compile(
   imports: DynamicModule[],
   types: { providers?: Type[]; controllers?: Type[] },
 ): Promise<TestingModule> {
-  const idempotency = IdempotencyModule.forRoot({ records: memoryRecords() });
+  const idempotency = IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() });
   const module = Test.createTestingModule({ imports: [idempotency, lockModule(), ...imports], ...types });
   const compiled = await module.setLogger(silent).compile();
   reported = watchEvents(compiled.get(IdempotencyService));
@@ -59,7 +59,7 @@ it('handles an event once', async () => {
 @Controller()
 class Orders {
   @MessagePattern('pay')
-  @Idempotent('message:<order.id>')
+  @Idempotent('message:<order.id>', { scope: 'global' })
   async pay(@Payload() order: { id: number }): Promise<object> {
     runs += 1;
     return { id: order.id, runs };

@@ -138,7 +138,13 @@ async function start({ adapter, open }: Platform, interceptors: readonly NestInt
   const module = await Test.createTestingModule({
     imports: [
       LockModule.forRoot({ ...store.options, ttl: TTL, wait: TTL }),
-      IdempotencyModule.forRoot({ records: memoryRecords({ clock }), clock, lockTtl: TTL, wait: TTL }),
+      IdempotencyModule.forRoot({
+        scope: () => 'user',
+        records: memoryRecords({ clock }),
+        clock,
+        lockTtl: TTL,
+        wait: TTL,
+      }),
     ],
     controllers: [Orders],
     providers: [Payments, Gateway],

@@ -66,7 +66,7 @@ class Service {
 
 async function compile(metadata: ModuleMetadata, log = new ErrorLog()) {
   work.mockClear();
-  const imports = [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })];
+  const imports = [lockModule(), IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })];
   return Test.createTestingModule({ imports, ...metadata })
     .setLogger(log)
     .compile();

@@ -59,10 +59,12 @@ class OrderController {
   }
 }
 
+const scope = () => 'user';
+
 @Module({
   imports: [
     LockModule.forRoot({ store: redisStore({ url: 'redis://redis.internal:6379' }) }),
-    IdempotencyModule.forRoot({ records: redisRecords({ url: 'redis://redis.internal:6379' }) }),
+    IdempotencyModule.forRoot({ records: redisRecords({ url: 'redis://redis.internal:6379' }), scope }),
   ],
   controllers: [OrderController],
   providers: [OrderService, Shop],
@@ -193,7 +195,7 @@ it('an e2e test starts without the server of the application', async () => {
     .overrideProvider(LOCK_MODULE_OPTIONS)
     .useValue(testLocks().options)
     .overrideProvider(IDEMPOTENCY_MODULE_OPTIONS) // if the application has IdempotencyModule
-    .useValue(testIdempotency())
+    .useValue({ ...testIdempotency(), scope }) // the scope of your module
     .compile();
   const app = await moduleFixture.createNestApplication({ logger: silent }).init();
   await request(app.getHttpServer()).post('/orders/7/pay').expect(201);
@@ -327,7 +329,7 @@ describe('one application for all tests', () => {
 
   @Injectable()
   class Reports {
-    @Idempotent('send:<reportId>', { store: 'archive' })
+    @Idempotent('send:<reportId>', { store: 'archive', fingerprint: () => null })
     @DistributedLock('report:<reportId>', { minHold: '1m', wait: 0 })
     @DistributedLock('archive', { store: 'archive' })
     async send(reportId: string, text: string): Promise<string> {

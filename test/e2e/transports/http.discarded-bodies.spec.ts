@@ -87,7 +87,7 @@ class Files {
 
   @Post('both/:id')
   @timeLimit
-  @Idempotent('both:<id>', { wait: '1h' })
+  @Idempotent('both:<id>', { wait: '1h', fingerprint: () => null })
   @DistributedLock('file:<id>')
   async both(@Param('id') id: string, @Req() request: Request): Promise<string> {
     return handle(id, request);
@@ -95,7 +95,7 @@ class Files {
 
   @Post('idempotent/:id')
   @timeLimit
-  @Idempotent('file:<id>', { wait: '1h' })
+  @Idempotent('file:<id>', { wait: '1h', fingerprint: () => null })
   async idempotent(@Param('id') id: string, @Req() request: Request & { url: string }): Promise<string> {
     if (!request.url.endsWith('?hold')) return handle(id, request);
     await holder.pass();
@@ -120,7 +120,7 @@ slowAfterFirst(describe, platforms)('on %s', (name, { adapter }) => {
 
   beforeAll(async () => {
     const module = await Test.createTestingModule({
-      imports: [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })],
+      imports: [lockModule(), IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords() })],
       controllers: [Files],
     })
       .setLogger(silent)

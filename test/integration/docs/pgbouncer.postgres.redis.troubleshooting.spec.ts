@@ -131,7 +131,7 @@ async function startRefunds(work: () => Promise<unknown> = async () => undefined
   @Controller()
   class RefundsController {
     @Post('refunds/:orderId')
-    @Idempotent('refund:<orderId>', { wait: 0 })
+    @Idempotent('refund:<orderId>', { scope: 'global', wait: 0 })
     async refund(@Param('orderId') orderId: string) {
       return { orderId, result: await work() };
     }

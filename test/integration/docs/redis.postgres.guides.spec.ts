@@ -85,32 +85,38 @@ async function startCallback(example: Example) {
   return (notice: object, signature = 'valid') => post(app, '/payments').set('signature', signature).send(notice);
 }
 
-it('idempotency.md: another instance replays the refund of an order, but not for another order', async () => {
-  const [one, other] = [await startGuide('idempotency'), await startGuide('idempotency')];
+/** Starts the first example of the idempotency guide, for the user in a header. */
+async function startAuthenticated(controllers: Type[] = []): Promise<INestApplication> {
+  const { AppModule } = await load('idempotency');
+  const authentication = {
+    canActivate(context: ExecutionContext) {
+      const incoming = context.switchToHttp().getRequest();
+      incoming.user = { id: incoming.headers.user ?? 'ann' };
+      return true;
+    },
+  };
+  const providers = [{ provide: APP_GUARD, useValue: authentication }];
+  return start({ module: class {}, imports: [AppModule!], controllers, providers });
+}
+
+it('idempotency.md: another instance replays the refund of an order, but not for another order or user', async () => {
+  const [one, other] = [await startAuthenticated(), await startAuthenticated()];
   const { body } = await post(one, '/orders/7/refund').expect(201);
   await post(other, '/orders/7/refund').expect(201, body).expect('Idempotent-Replayed', 'true');
+  await post(other, '/orders/7/refund').set('user', 'bob').expect(422);
   expect((await post(other, '/orders/8/refund').expect(201)).body.refundId).not.toBe(body.refundId);
 });
 
 it('idempotency.md: no other spelling of an ID gets a second refund', async () => {
-  const app = await startGuide('idempotency');
+  const app = await startAuthenticated();
   const { body } = await post(app, '/orders/9/refund').expect(201);
   for (const id of ['09', '009']) await post(app, `/orders/${id}/refund`).expect(201, body);
   for (const id of ['+9', '9%20', '9.0', '0x9']) await post(app, `/orders/${id}/refund`).expect(400);
 });
 
 it("idempotency.md: a client's key is replayed for its own user and body only", async () => {
-  const { AppModule } = await load('idempotency');
   const { OrdersController } = await classesOf(exampleWith('Idempotency-Key', 'docs/reference/idempotency.md'));
-  const authentication = {
-    canActivate(context: ExecutionContext) {
-      const incoming = context.switchToHttp().getRequest();
-      incoming.user = { id: incoming.headers.user };
-      return true;
-    },
-  };
-  const providers = [{ provide: APP_GUARD, useValue: authentication }];
-  const app = await start({ module: class {}, imports: [AppModule!], controllers: [OrdersController!], providers });
+  const app = await startAuthenticated([OrdersController!]);
   const [head, sent] = examples('http')[0]!.code.split('\n\n') as [string, string];
   const [target, ...fields] = head.split('\n');
   const headers = Object.fromEntries(fields.map((field) => field.split(': ')));

@@ -14,7 +14,7 @@ const { url, maxHold } = JSON.parse(process.argv[2]!) as { url: string; maxHold?
 
 @Injectable()
 class Payments {
-  @Idempotent('payment:<0>')
+  @Idempotent('payment:<0>', { fingerprint: () => null })
   pay(_key: string, work: () => Promise<string>): Promise<string> {
     return work();
   }

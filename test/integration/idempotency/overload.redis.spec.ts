@@ -31,7 +31,10 @@ async function start(records: RecordStore) {
     }
   }
   const log = new ErrorLog();
-  const module = Test.createTestingModule({ imports: [IdempotencyModule.forRoot({ records })], controllers: [Orders] });
+  const module = Test.createTestingModule({
+    imports: [IdempotencyModule.forRoot({ scope: () => 'user', records })],
+    controllers: [Orders],
+  });
   const app = (await module.setLogger(log).compile()).createNestApplication(platform.adapter(), { logger: log });
   cleanUps.push(() => app.close());
   return { app, url: await listen(app), idempotency: app.get(IdempotencyService), ran, log };

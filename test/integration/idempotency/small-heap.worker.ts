@@ -43,7 +43,9 @@ const records =
 const encryption = { keys: { key: randomBytes(32) }, current: 'key' };
 
 @Module({
-  imports: [IdempotencyModule.forRoot({ records, encryption, maxSize: 50_000_000, lockTtl: '2m' })],
+  imports: [
+    IdempotencyModule.forRoot({ scope: () => 'user', records, encryption, maxSize: 50_000_000, lockTtl: '2m' }),
+  ],
   controllers: [Reports],
 })
 class AppModule {}

@@ -81,7 +81,7 @@ class Transaction {
 }
 
 const lock = () => DistributedLock('document') as MethodDecorator;
-const idempotent = () => Idempotent('edit:<id>', { shared: true }) as MethodDecorator;
+const idempotent = () => Idempotent('edit:<id>', { shared: true, scope: 'global' }) as MethodDecorator;
 
 /** Starts the application. Without decorators, it contains nothing of the package. */
 async function start(decorators: (() => MethodDecorator)[], options?: Partial<LockModuleOptions> & LockModuleExtras) {

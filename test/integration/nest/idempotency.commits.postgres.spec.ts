@@ -92,7 +92,7 @@ const INTERCEPTORS: NestInterceptor[] = [
 
 const LOCAL_POSITIONS = ['above', 'below', 'class'] as const;
 const POSITIONS = [...LOCAL_POSITIONS, 'APP_INTERCEPTOR', 'request-scoped', 'useGlobalInterceptors()'] as const;
-const idempotent = () => Idempotent('pay:<id>', { shared: true }) as MethodDecorator;
+const idempotent = () => Idempotent('pay:<id>', { shared: true, scope: 'global' }) as MethodDecorator;
 const lock = () => DistributedLock('order:<id>') as MethodDecorator;
 const STACKS = { alone: [idempotent], 'above a lock': [idempotent, lock], 'below a lock': [lock, idempotent] };
 

@@ -91,7 +91,7 @@ const clock = manualClock();
 @Module({
   imports: [
     LockModule.forRoot({ store: memoryStore({ clock }), clock, ...LIMITS }),
-    IdempotencyModule.forRoot({ records: memoryRecords({ clock }), clock, ...LIMITS }),
+    IdempotencyModule.forRoot({ scope: () => 'user', records: memoryRecords({ clock }), clock, ...LIMITS }),
   ],
   controllers: [Routes],
   providers: [Orders],

@@ -34,6 +34,8 @@ import { answerCalls } from '../../support/workers/answer-calls.js';
 export interface InstanceConfig {
   readonly store: keyof typeof STORES;
   readonly url: string;
+  /** The format version of the release. The application has followed the upgrade steps up to that. */
+  readonly version: number;
 }
 
 export type Instance = typeof commands;
@@ -50,10 +52,14 @@ interface Stores {
   readonly connect?: () => Promise<SqlSession>;
 }
 
+const config = JSON.parse(process.argv[2]!) as InstanceConfig;
+
 /** Only a notification can wake a waiter before its test has ended. */
 const SLOW_POLL = { pollInterval: '2m' } as const;
 /** 0.1.0 has neither `allowDataLoss` nor the options of durable jobs. */
-const IS_FIRST_RELEASE = !('currentTick' in LockService.prototype);
+const IS_FIRST_RELEASE = config.version === 1;
+/** From 0.3.0 on, the application declares its callers and its webhooks. */
+const DECLARES = config.version >= 3;
 const ALLOW_JOBS = IS_FIRST_RELEASE ? {} : { allowDataLoss: true };
 const LONG_LEASE = { ttl: '5m' } as const;
 
@@ -146,6 +152,11 @@ class Payments {
     return newResult();
   }
 
+  @Idempotent('invoice:<id>', DECLARES ? { fingerprint: (_id: string, amount: number) => ({ amount }) } : {})
+  async invoice(id: string, _amount = 1): Promise<object> {
+    return { id, ...newResult() };
+  }
+
   @Idempotent('refusal:<id>', { storeIf: () => true })
   async refuse(id: string): Promise<never> {
     throw new ConflictException(`${id} ${randomUUID()}`);
@@ -165,15 +176,35 @@ class OrdersController {
   async refund(@Param('id') id: string): Promise<object> {
     return { id, refund: randomUUID() };
   }
+
+  @Post('events')
+  @Idempotent('event:<event.id>', DECLARES ? { webhook: true } : {})
+  async onEvent(@Body() event: object): Promise<object> {
+    return { ...event, receipt: randomUUID() };
+  }
+
+  @Post('deliveries')
+  @Idempotent(
+    header('Idempotency-Key', DECLARES ? {} : { scope: 'global' }),
+    DECLARES
+      ? { webhook: true }
+      : { fingerprint: () => null, storeIf: ({ error, status = 200 }) => !error && status < 400 },
+  )
+  async onDelivery(): Promise<object> {
+    return { receipt: randomUUID() };
+  }
 }
 
 async function start(metadata: ModuleMetadata) {
   const app = await NestFactory.create({ module: class AppModule {}, ...metadata }, { logger: false });
+  app.use((request: { headers: { user?: string }; user?: object }, _response: unknown, next: () => void) => {
+    if (request.headers.user) request.user = { id: request.headers.user };
+    next();
+  });
   await app.listen(0, '127.0.0.1');
   return app;
 }
 
-const config = JSON.parse(process.argv[2]!) as InstanceConfig;
 const { store, records, connect } = STORES[config.store](config.url);
 const app = await start({ imports: [LockModule.forRoot({ store })], providers: [Orders] });
 const locks = app.get(LockService);
@@ -185,7 +216,12 @@ const startPayments = (options: object) =>
     providers: [Payments],
     controllers: [OrdersController],
   });
-const payments = { plain: await startPayments({}), encrypted: await startPayments({ encryption }) };
+const scope = (request: { user?: { id: string } }) => request.user?.id;
+// Without a scope, 0.2.0 takes the ID of `request.user`.
+const payments = {
+  plain: await startPayments(DECLARES ? { scope } : {}),
+  encrypted: await startPayments(IS_FIRST_RELEASE ? { encryption } : { encryption, scope }),
+};
 const sql = await connect?.();
 
 const held = new Map<string, Lock>();
@@ -207,6 +243,7 @@ const methods = {
   change: (id: string) => app.get(Orders).change(id),
   changeInBothCases: (id: string) => app.get(Orders).changeInBothCases(id),
   pay: (id: string, amount?: number) => payments.plain!.get(Payments).pay(id, amount),
+  invoice: (id: string, amount?: number) => payments.plain!.get(Payments).invoice(id, amount),
   refuse: (id: string) => payments.plain!.get(Payments).refuse(id),
 };
 

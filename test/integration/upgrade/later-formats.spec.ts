@@ -58,7 +58,7 @@ class Payments {
   runs = 0;
 
   @Post('pay')
-  @Idempotent('payment')
+  @Idempotent('payment', { scope: 'global' })
   async pay(): Promise<number> {
     return (this.runs += 1);
   }

@@ -239,8 +239,9 @@ describe('in every store', () => {
     const content = Buffer.from((found as { response: string }).response.replace('plain.', ''), 'base64');
     expect(deserialize(content).origin).toEqual({
       caller: '07c8abc24d00f9b0598e7c33f0b528cb',
-      content: '15ec46a258a5a3d88f476e681e1237eb',
-      'parameter :tenant': '90bc38d5cbe3090f6525ad89c91f30e7',
+      path: '5243c92b37e04c5da5b0c1247c9e450d',
+      query: '7c570b9aa7b8d35a786472c315979915',
+      body: 'b7486ffb39be06fe6360433498d7e96d',
     });
   });
 });

@@ -36,18 +36,42 @@ const wakes =
     expect(await Promise.race([waiting, sleep(WAKE_UP_MS, null, { ref: false })])).not.toBeNull();
   };
 
+async function post(url: string, headers: Record<string, string>, body: object = { sku: '茶' }) {
+  const request = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json', ...headers },
+    body: JSON.stringify(body),
+  };
+  const response = await fetch(url, request);
+  return { status: response.status, type: response.headers.get('content-type'), body: await response.text() };
+}
+
 const replaysResponse =
   (kind: 'plain' | 'encrypted', path: (id: string) => string, spell = (id: string) => id): Check =>
   async (first, second, id) => {
-    const post = async (instance: Instance) => {
-      const headers = { 'content-type': 'application/json', 'idempotency-key': spell(id) };
-      const request = { method: 'POST', headers, body: JSON.stringify({ sku: '茶' }) };
-      const response = await fetch((await instance.url(kind)) + path(id), request);
-      return { status: response.status, type: response.headers.get('content-type'), body: await response.text() };
-    };
-    const response = await post(first);
+    const headers = { 'idempotency-key': spell(id), user: 'alice' };
+    const response = await post((await first.url(kind)) + path(id), headers);
     expect(response.status).toBe(201);
-    expect(await post(second)).toEqual(response);
+    expect(await post((await second.url(kind)) + path(id), headers)).toEqual(response);
+  };
+
+const refusesSecondUser =
+  (kind: 'plain' | 'encrypted'): Check =>
+  async (first, second, id) => {
+    const refund = async (instance: Instance, user: string) =>
+      post(`${await instance.url(kind)}/orders/${id}/refund`, { user });
+    const response = await refund(first, 'alice');
+    expect([response.status, (await refund(second, 'bob')).status]).toEqual([201, 422]);
+    expect(await refund(second, 'alice')).toEqual(response);
+  };
+
+const replaysRedelivery =
+  (path: string): Check =>
+  async (first, second, id) => {
+    const deliver = async (instance: Instance, attempt: number) =>
+      post((await instance.url('plain')) + path, { 'idempotency-key': id }, { id, attempt });
+    const response = await deliver(first, 1);
+    expect([response.status, await deliver(second, 2)]).toEqual([201, response]);
   };
 
 const excludesInTransaction =
@@ -187,6 +211,21 @@ export const PROMISES = {
     'the response for a header is replayed': replaysResponse('plain', () => '/orders'),
     'the response for a template is replayed': replaysResponse('plain', (id) => `/orders/${id}/refund`),
     'an encrypted response is replayed': replaysResponse('encrypted', () => '/orders'),
+    'the response for an unsorted query is replayed': replaysResponse('plain', () => '/orders?b=2&a=1'),
+    'a redelivery is replayed under a template': replaysRedelivery('/events'),
+    'a redelivery is replayed under a header': replaysRedelivery('/deliveries'),
+  },
+  callers: {
+    'a second user is refused while a deploy adds a scope': refusesSecondUser('plain'),
+    'a second user is refused under the scope of the module': refusesSecondUser('encrypted'),
+  },
+  addedFingerprints: {
+    'a method keeps its records when a deploy adds a fingerprint': async (first, second, id) => {
+      const result = await first.call('invoice', id, 5);
+      expect([result, await second.call('invoice', id, 5)]).toEqual([isResult, result]);
+    },
+  },
+  recordSpellings: {
     'the response for a quoted header is replayed': replaysResponse(
       'encrypted',
       () => '/orders',
@@ -197,16 +236,17 @@ export const PROMISES = {
       () => '/orders',
       (id) => `${id}, ${id}`,
     ),
-    'the response for an unsorted query is replayed': replaysResponse('plain', () => '/orders?b=2&a=1'),
     'the response for a header in upper case is replayed': inUpperCase(replaysResponse('plain', () => '/orders')),
     'the response for an ID in upper case is replayed': inUpperCase(
       replaysResponse('plain', (id) => `/orders/${id}/refund`),
     ),
     'a call in flight excludes another for an ID in upper case': inUpperCase(excludesCall),
   },
+  onceSpellings: {
+    'the result of onceInTransaction() is replayed for an ID in upper case': inUpperCase(replaysOnce),
+  },
   once: {
     'the result of onceInTransaction() is replayed': replaysOnce,
-    'the result of onceInTransaction() is replayed for an ID in upper case': inUpperCase(replaysOnce),
     'the result of onceInTransaction() is replayed with a fingerprint': async (first, second, id) => {
       // What follows the result is decoded differently for each padding of its base64.
       for (const padding of ['', 'x', 'xx', 'xxx']) {
@@ -228,12 +268,27 @@ export const PROMISES = {
   },
   transactionLocks: {
     'a transaction lock excludes another': excludesInTransaction({}),
+    'a transaction lock on a row excludes another': excludesInTransaction({ mode: 'row' }),
+  },
+  onceLocks: {
     'onceInTransaction() excludes another for an ID in upper case': inUpperCase(async (first, second, id) => {
       await Promise.all([first.query('BEGIN'), second.query('BEGIN')]);
       const outcomes = [await first.once(id), await second.once(id)];
       await Promise.all([first.query('COMMIT'), second.query('ROLLBACK')]);
       expect(outcomes).toEqual([isResult, 'LOCK_CONTENDED']);
     }),
-    'a transaction lock on a row excludes another': excludesInTransaction({ mode: 'row' }),
   },
 } satisfies Record<string, Record<string, Check>>;
+
+/**
+ * The first format version beside which a feature's checks hold, if that is not 1. 0.1.0 knows no caller, and keeps a
+ * record under the key as it is spelled, so it must not run beside 0.3.0. An instance without a fingerprint refuses a
+ * record that has one.
+ */
+export const SINCE: Partial<Record<keyof typeof PROMISES, { readonly upgrade: number; readonly rollback: number }>> = {
+  callers: { upgrade: 2, rollback: 2 },
+  addedFingerprints: { upgrade: 1, rollback: 3 },
+  recordSpellings: { upgrade: 1, rollback: 2 },
+  onceSpellings: { upgrade: 1, rollback: 2 },
+  onceLocks: { upgrade: 2, rollback: 2 },
+};

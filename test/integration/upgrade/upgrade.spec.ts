@@ -26,7 +26,7 @@ import { useCleanUps, useServer } from '../../support/clean-ups.js';
 import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
 import type { Instance, InstanceConfig } from './instance.worker.js';
-import { PROMISES, type Check } from './promises.js';
+import { PROMISES, SINCE, type Check } from './promises.js';
 
 const WORKER = 'test/integration/upgrade/instance.worker.ts';
 const START_TIMEOUT_MS = 300_000;
@@ -35,6 +35,10 @@ const START_TIMEOUT_MS = 300_000;
 const FORMATS = [
   ...readFileSync('docs/reference/stability.md', 'utf8').matchAll(/^\| (\d+) \| `([0-9a-f]{8})` \|/gm),
 ].map(([, version, commit]) => ({ version: Number(version), commit: commit! }));
+
+/** Those, and the releases that have followed the commit of their format. */
+const COMMITS = [...FORMATS, { version: 2, commit: '680394bd' }];
+const CURRENT_VERSION = 3;
 
 interface Server {
   readonly url: string;
@@ -52,14 +56,15 @@ async function startSqlite(): Promise<Server> {
 }
 
 const LEASES = ['locks', 'tokens', 'transfers', 'durableJobs'] as const;
-const SQL = [...LEASES, 'modes', 'records', 'once'] as const;
+const RECORDS = ['records', 'callers', 'addedFingerprints', 'recordSpellings'] as const;
+const SQL = [...LEASES, 'modes', ...RECORDS, 'once', 'onceSpellings'] as const;
 const STORES: Record<InstanceConfig['store'], [() => Promise<Server>, ...(keyof typeof PROMISES)[]]> = {
-  redis: [() => RedisServer.start(), ...LEASES, 'modes', 'records'],
+  redis: [() => RedisServer.start(), ...LEASES, 'modes', ...RECORDS],
   redlock: [startRedlock, 'locks', 'transfers'],
-  postgres: [() => PostgresServer.start(), ...SQL, 'transactionLocks'],
-  mysql: [() => MysqlServer.start(), ...SQL, 'transactionLocks'],
+  postgres: [() => PostgresServer.start(), ...SQL, 'transactionLocks', 'onceLocks'],
+  mysql: [() => MysqlServer.start(), ...SQL, 'transactionLocks', 'onceLocks'],
   sqlite: [startSqlite, ...SQL],
-  mongodb: [() => MongodbServer.start(), ...LEASES, 'records'],
+  mongodb: [() => MongodbServer.start(), ...LEASES, ...RECORDS],
   etcd: [() => EtcdServer.start(), 'locks', 'tokens', 'modes'],
   zookeeper: [() => ZookeeperServer.start(), 'locks', 'tokens', 'modes'],
 };
@@ -91,7 +96,7 @@ it('the docs list the format versions in order, from the first', () => {
   expect(FORMATS.map(({ version }) => version)).toEqual(FORMATS.map((_, index) => index + 1));
 });
 
-describe.each(FORMATS)('format version $version', ({ commit }) => {
+describe.each(COMMITS)('format version $version at $commit', ({ version, commit }) => {
   const available = (Object.keys(STORES) as (keyof typeof STORES)[]).filter((store) => hasServer(store));
   describe.each(available)('on %s', (store) => {
     const [start, ...features] = STORES[store];
@@ -102,14 +107,18 @@ describe.each(FORMATS)('format version $version', ({ commit }) => {
 
     beforeAll(async () => {
       // The release creates the tables, as before an upgrade.
-      released = await launch({ store, url: server().url }, built(commit));
-      current = await launch({ store, url: server().url });
+      released = await launch({ store, url: server().url, version }, built(commit));
+      current = await launch({ store, url: server().url, version: CURRENT_VERSION });
     }, START_TIMEOUT_MS);
 
-    describe.each(features.flatMap((feature) => Object.entries<Check>(PROMISES[feature])))('%s', (_, check) => {
-      it('after the upgrade', () => check(released.remote, current.remote, randomUUID()));
-      it('after a rollback', () => check(current.remote, released.remote, randomUUID()));
-    });
+    for (const feature of features) {
+      const { upgrade = 1, rollback = 1 } = SINCE[feature] ?? {};
+      if (version < upgrade) continue;
+      describe.each(Object.entries<Check>(PROMISES[feature]))('%s', (_, check) => {
+        it('after the upgrade', () => check(released.remote, current.remote, randomUUID()));
+        if (version >= rollback) it('after a rollback', () => check(current.remote, released.remote, randomUUID()));
+      });
+    }
   });
 });
 
@@ -136,7 +145,10 @@ if (hasServer('redis')) {
         if (name.endsWith('.js')) writeFileSync(file, readFileSync(file, 'utf8').replaceAll(text, replacement));
       }
       const config = { store: 'redis', url: server().url } as const;
-      const [changed, current] = await Promise.all([launch(config, copy), launch(config)]);
+      const [changed, current] = await Promise.all([
+        launch({ ...config, version: 1 }, copy),
+        launch({ ...config, version: CURRENT_VERSION }),
+      ]);
       cleanUps.push(() => Promise.all([changed.kill(), current.kill()]));
       await expect(check(changed.remote, current.remote, randomUUID())).rejects.toThrow(/^expect\(|^Still false/);
     });

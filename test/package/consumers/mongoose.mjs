@@ -36,7 +36,7 @@ class Payments {
 }
 InjectModel('Event')(Payments, undefined, 0);
 Body()(Payments.prototype, 'callback', 0);
-decorate(Payments, 'callback', Post('callback'), Idempotent('payment:<notice.id>'));
+decorate(Payments, 'callback', Post('callback'), Idempotent('payment:<notice.id>', { webhook: true }));
 Controller()(Payments);
 
 const url = process.env.MONGODB_URI;

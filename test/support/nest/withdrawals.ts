@@ -30,7 +30,7 @@ export class Accounts {
     return this.unlocked(tx, id);
   }
 
-  @Idempotent('withdraw:<id>')
+  @Idempotent('withdraw:<id>', { fingerprint: () => null })
   withdrawOnce(tx: unknown, id: string): Promise<string> {
     return this.unlocked(tx, id);
   }
