@@ -1,7 +1,7 @@
 // Writes the metadata that @nestjs/swagger reads, without loading that package. See PRIVATE-APIS.md.
 import { HttpStatus } from '@nestjs/common';
 import { HTTP_CODE_METADATA } from '@nestjs/common/constants.js';
-import { httpMethodOf, routeParameters } from '../../nest/nest-internals.js';
+import { httpMethodOf, routeParameters } from './nest-internals.js';
 
 const PARAMETERS = 'swagger/apiParameters';
 const CLASS_HEADERS = 'swagger/apiHeaders';
