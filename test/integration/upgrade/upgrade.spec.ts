@@ -38,7 +38,7 @@ const FORMATS = [
 
 /** Those, and the releases that have followed the commit of their format. */
 const COMMITS = [...FORMATS, { version: 2, commit: '680394bd' }];
-const CURRENT_VERSION = 3;
+const CURRENT_VERSION = FORMATS.length;
 
 interface Server {
   readonly url: string;
