@@ -8,7 +8,7 @@ import { methodInfo } from '../nest/decorators/method-info.js';
 import { bindInterceptor, requireRequest } from '../nest/interceptors/interceptor-binding.js';
 import { addRecordLease, locksOf } from '../nest/lock-metadata.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, type Method } from '../nest/method-decorator.js';
-import { describeHeader } from '../nest/open-api.js';
+import { describeRoute } from '../nest/open-api.js';
 import { injectRuntimeRef } from '../nest/runtime-ref.js';
 import { show, showKey } from '../utils/show.js';
 import { coverController, isWriteMethod, optOut } from './http/write-routes.js';
@@ -231,7 +231,7 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   injectRuntimeRef(target, IdempotencyRuntimeRef, IDEMPOTENCY_RUNTIME);
   if (hasContextPlaceholder || typeof given.scope === 'function') requireRequest(target, name, callSite);
   bindInterceptor(target, name, descriptor);
-  if (isHeaderKey(key)) describeHeader(target, name, key);
+  describeRoute(target, name, [400, 409, 410, 422, 503], settings.headerKey);
 }
 
 /** Leaves out a `GET` request to an `@All()` route, and the call of one route by another, which has the record. */

@@ -1,7 +1,7 @@
 // Writes the metadata that @nestjs/swagger reads, without loading that package. See PRIVATE-APIS.md.
 import { HttpStatus } from '@nestjs/common';
-import { HTTP_CODE_METADATA } from '@nestjs/common/constants.js';
-import { httpMethodOf, routeParameters } from './nest-internals.js';
+import { HTTP_CODE_METADATA, REDIRECT_METADATA } from '@nestjs/common/constants.js';
+import { httpMethodOf, isRouteHandler, routeParameters } from './nest-internals.js';
 
 const PARAMETERS = 'swagger/apiParameters';
 const CLASS_HEADERS = 'swagger/apiHeaders';
@@ -12,8 +12,11 @@ const ERRORS = {
   409: 'A request with this idempotency key is still being processed. Retry later with the same key.',
   410: 'A request with this idempotency key was processed, but its response is not available.',
   422: 'This idempotency key was already used with a different request.',
-  503: 'The service is unavailable. Retry later with the same idempotency key.',
+  423: 'The resource is locked by another request. Retry later.',
+  503: 'The service is unavailable. Retry the same request later.',
 };
+
+type ErrorStatus = keyof typeof ERRORS;
 
 interface Header {
   readonly header: string;
@@ -27,17 +30,22 @@ interface PluginMetadata {
 }
 
 /**
- * Adds the header of an idempotent route, and its error statuses, to the OpenAPI document. Whatever the application
- * documents itself takes precedence.
+ * Adds the error statuses of a route, and the header of its idempotency key, to the OpenAPI document. Whatever the
+ * application documents itself takes precedence. Any other method is left alone.
  */
-export function describeHeader(prototype: object, name: string | symbol, header: Header): void {
+export function describeRoute(
+  prototype: object,
+  name: string | symbol,
+  statuses: readonly ErrorStatus[],
+  header?: Header,
+): void {
   // Deferred until all decorators of the class have run. A lifecycle hook would be too late: the document can be
   // created before `app.init()`, or in preview mode, which instantiates no provider.
   void Promise.resolve().then(() => {
     const handler: unknown = Reflect.getOwnPropertyDescriptor(prototype, name)?.value;
-    if (typeof handler !== 'function' || typeof name !== 'string') return;
-    addParameter(prototype.constructor, name, handler, header);
-    addResponses(prototype.constructor, name, handler);
+    if (typeof handler !== 'function' || typeof name !== 'string' || !isRouteHandler(handler)) return;
+    if (header) addParameter(prototype.constructor, name, handler, header);
+    addResponses(prototype.constructor, name, handler, statuses);
   });
 }
 
@@ -61,21 +69,20 @@ function addParameter(controller: object, name: string, handler: object, { heade
   Reflect.defineMetadata(PARAMETERS, [...declared, parameter], handler);
 }
 
-function addResponses(controller: object, name: string, handler: object): void {
+function addResponses(controller: object, name: string, handler: object, statuses: readonly ErrorStatus[]): void {
   const declared = Reflect.getMetadata(RESPONSES, handler) as object | undefined;
   const ofClass = (Reflect.getMetadata(RESPONSES, controller) ?? {}) as object;
-  const isPost = httpMethodOf(handler) === 'POST';
-  const httpCode = Reflect.getMetadata(HTTP_CODE_METADATA, handler) as number | undefined;
 
   const responses = (): object => {
     const { type, responses: thrown = [] } = pluginMetadata(controller, name) ?? {};
     const ofPlugin = Object.fromEntries(thrown.map(({ status, description }) => [status, { description }]));
-    const errors = Object.entries(ERRORS).filter(([status]) => !(status in ofClass || status in ofPlugin));
+    const errors = statuses.filter((status) => !(status in ofClass || status in ofPlugin));
+    const status = successStatusOf(handler);
     const success = { description: '', type: [type].flat()[0], isArray: Array.isArray(type) };
     return {
-      ...Object.fromEntries(errors.map(([status, description]) => [status, { description }])),
+      ...Object.fromEntries(errors.map((each) => [each, { description: ERRORS[each] }])),
       // Swagger adds these only to a method that has no responses.
-      ...(declared ?? { [httpCode ?? (isPost ? HttpStatus.CREATED : HttpStatus.OK)]: success, ...ofPlugin }),
+      ...(declared ?? { ...(!(status in ofClass) && { [status]: success }), ...ofPlugin }),
     };
   };
   // Evaluated when Swagger reads it, because the plugin's metadata file is loaded just before that.
@@ -85,6 +92,13 @@ function addResponses(controller: object, name: string, handler: object): void {
     get: (_, key): unknown => Reflect.get(responses(), key),
   };
   Reflect.defineMetadata(RESPONSES, new Proxy({}, onDemand), handler);
+}
+
+function successStatusOf(handler: object): number {
+  const redirect = Reflect.getMetadata(REDIRECT_METADATA, handler) as { readonly statusCode?: number } | undefined;
+  if (redirect) return redirect.statusCode ?? HttpStatus.FOUND;
+  const httpCode = Reflect.getMetadata(HTTP_CODE_METADATA, handler) as number | undefined;
+  return httpCode ?? (httpMethodOf(handler) === 'POST' ? HttpStatus.CREATED : HttpStatus.OK);
 }
 
 function pluginMetadata(controller: object | null, name: string): PluginMetadata | undefined {

@@ -58,10 +58,6 @@ const RULES = {
  * - 422 if it reuses a key with another URL, body or multer upload. The order of query parameters does not matter, and
  *   a `fingerprint` replaces the body and the uploads.
  * - 500 if the scope returns nothing, or a scope or fingerprint function throws. Check the input in a guard or a pipe.
- *
- * With `@nestjs/swagger`, the route's descriptions of 400, 409, 410, 422 and 503 replace those from
- * `addGlobalResponse()`, or from a subclass that only inherits the route. To keep yours, put `@ApiResponse()` on the
- * method, or on the class that declares it.
  */
 export function header(name: string, options: HeaderKeyOptions = {}): HeaderKey {
   const callSite = `header(${show(name)})`;

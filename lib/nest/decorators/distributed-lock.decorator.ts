@@ -13,6 +13,7 @@ import {
 import { showKey } from '../../utils/show.js';
 import { bindInterceptor, requireRequest } from '../interceptors/interceptor-binding.js';
 import { addLockMetadata, generatedHandlers, type ReturnShape } from '../lock-metadata.js';
+import { describeRoute } from '../open-api.js';
 import { injectRuntimeRef } from '../runtime-ref.js';
 import { BodyProbe } from './body-probe.js';
 import { lockedAsyncIterable } from './locked-async-iterable.js';
@@ -235,6 +236,7 @@ function lockedBy(key: KeySource, options: object) {
     addLockMetadata(target, name, locked, { id, callSite, shape, endless, abortOnDisconnect, options: given });
     injectRuntimeRef(target);
     bindInterceptor(target, name, descriptor);
+    describeRoute(target, name, (onContended ?? 'throw') === 'throw' ? [423, 503] : [503]);
   };
 }
 

@@ -1,9 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { Controller, Headers, HttpCode, Module, Post, Put, type Type } from '@nestjs/common';
+import { Controller, Headers, HttpCode, Module, Post, Put, Redirect, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import {
   ApiAcceptedResponse,
   ApiConflictResponse,
+  ApiCreatedResponse,
   ApiHeader,
   ApiProperty,
   DocumentBuilder,
@@ -75,6 +76,23 @@ describe('the OpenAPI document', () => {
     @Keyed(false)
     async read(@Headers('IDEMPOTENCY-KEY') _key: string, @Headers('x-tenant') _tenant: string) {}
 
+    @Post('template')
+    @Idempotent('template', { scope: 'global' })
+    async template() {}
+
+    @Post('lock')
+    @DistributedLock('orders')
+    async lock() {}
+
+    @Post('skip')
+    @DistributedLock('orders', { onContended: 'skip' })
+    async skip() {}
+
+    @Post('redirect')
+    @Redirect('/', 303)
+    @DistributedLock('orders')
+    async redirect() {}
+
     @Post('plain')
     async plain() {}
   }
@@ -92,13 +110,38 @@ describe('the OpenAPI document', () => {
   it.each([
     ['/', '201'],
     ['/optional', '200'],
-    ['/locked', '204'],
     ['/accepted', '202'],
   ])('has the errors of %s beside its status %s', async (path, status) => {
     const { responses, statuses } = await operationOf(Orders, path);
     expect(statuses).toEqual([status, ...ERRORS]);
     expect(responses[status]).toEqual({ description: '' });
     expect(responses[422]).toEqual({ description: 'This idempotency key was already used with a different request.' });
+  });
+
+  it.each([
+    ['/template', ['201', ...ERRORS]],
+    ['/lock', ['201', '423', '503']],
+    ['/skip', ['201', '503']],
+    ['/redirect', ['303', '423', '503']],
+    ['/locked', ['204', ...ERRORS, '423'].sort()],
+  ])('has the statuses of %s', async (path, expected) => {
+    const { parameters, statuses } = await operationOf(Orders, path);
+    expect([statuses, parameters!.length]).toEqual([expected, Number(path === '/locked')]);
+  });
+
+  it.each([
+    ['header()', Keyed()],
+    ['a template', Idempotent('order', { scope: 'global' })],
+    ['a lock', DistributedLock('order')],
+  ])("keeps a class's successful response beside %s", async (_, decorator) => {
+    @Controller()
+    @ApiCreatedResponse({ type: Receipt })
+    class Typed {
+      @Post()
+      @(decorator as MethodDecorator)
+      async create() {}
+    }
+    expect((await operationOf(Typed)).responses[201]).toMatchObject({ content: json(RECEIPT) });
   });
 
   it('leaves other routes alone', async () => {
