@@ -180,8 +180,8 @@ export interface IdempotencyModuleOptions extends Pick<
   readonly independent?: boolean;
   /**
    * A function of the HTTP request that returns the ID of its caller: the default `scope` of routes and resolvers. A
-   * response is replayed only to the same caller. After a deploy that changes its results, a repeat of an earlier request
-   * receives status 422, or under `header()` runs the method again.
+   * response is replayed only to the same caller. After a deploy that changes its results, a repeat of an earlier
+   * request receives status 422, or under `header()` runs the method again.
    */
   readonly scope?: IdempotencyScope;
   /**

@@ -130,7 +130,9 @@ export function wrap(
   };
 }
 
-/** Refuses a call without a request that needs one, or that of a lazily loaded service, which the start-up does not see. */
+/**
+ * Refuses a call without a request that needs one, or that of a lazily loaded service, which the start-up does not see.
+ */
 function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirectCalls: boolean): void {
   const { name, headerKey, needsRequest, callSite } = idempotent;
   const method = idempotent.declared();

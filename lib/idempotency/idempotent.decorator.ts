@@ -40,17 +40,19 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
   readonly shared?: boolean;
   /**
    * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same ID, or with
-   * `'global'` everybody who has the key. Any other caller receives status 422. Include the tenant if a user can act for
-   * several. Default: the `scope` of the module, except on a message handler. A handler that replies needs one of them.
+   * `'global'` everybody who has the key. Any other caller receives status 422. Include the tenant if a user can act
+   * for several. Default: the `scope` of the module, except on a message handler. A handler that replies needs one of
+   * them.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**
    * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
    * first, or `null` for none. A service method needs it if its template leaves out a parameter.
    *
-   * On a handler, it replaces the default, which is the content: the parameters of the path and the host, the query, the
-   * body and multer's uploads, the arguments of a resolver, or the payload of a message. That is read after the pipes,
-   * so a pipe that adds a timestamp must return a copy. If it is not parsed by then, the request receives status 415.
+   * On a handler, it replaces the default, which is the content: the parameters of the path and the host, the query,
+   * the body and multer's uploads, the arguments of a resolver, or the payload of a message. That is read after the
+   * pipes, so a pipe that adds a timestamp must return a copy. If it is not parsed by then, the request receives status
+   * 415.
    *
    * The data is compared like {@link IdempotencyOptions.fingerprint}. Convert a DTO with `{ ...dto }`, or with
    * `instanceToPlain(dto)` if it is nested. If the function returns `undefined`, a handler compares its content, and
@@ -58,9 +60,9 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly fingerprint?: (...args: never[]) => unknown;
   /**
-   * Declares that the route receives the events of a provider, and that the key is an event's ID. It then has no caller,
-   * compares no content, and records only successes. A `scope`, `fingerprint` or `storeIf` beside it still applies, but
-   * not those of the module. Verify the signature in a guard.
+   * Declares that the route receives the events of a provider, and that the key is an event's ID. It then has no
+   * caller, compares no content, and records only successes. A `scope`, `fingerprint` or `storeIf` beside it still
+   * applies, but not those of the module. Verify the signature in a guard.
    * @default false
    */
   readonly webhook?: boolean;

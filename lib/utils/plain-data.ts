@@ -11,7 +11,7 @@ export function typeOf(object: object): string {
 }
 
 /** Whether a value is one of `Temporal`, or of a polyfill. Its text shows all of its content. */
-export function isTemporal(value: unknown): value is { toString(): string; toInstant?(): unknown } {
+export function isTemporal(value: unknown): value is { toString(): string; toInstant?(): { toString(): string } } {
   return typeof value === 'object' && value !== null && typeOf(value).startsWith('Temporal.');
 }
 

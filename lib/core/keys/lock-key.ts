@@ -96,8 +96,8 @@ export function checkKeys(keys: unknown, callSite: string): readonly string[] {
 /**
  * The types of value that can be interpolated into a key.
  *
- * A BSON `ObjectId` or `UUID` gives the same key as its hex string. A `Temporal` date or time gives its ISO text, in UTC
- * if it has a time zone. For any other object, use the property that identifies it, and for a `Date`, its
+ * A BSON `ObjectId` or `UUID` gives the same key as its hex string. A `Temporal` date or time gives its ISO text, in
+ * UTC if it has a time zone. For any other object, use the property that identifies it, and for a `Date`, its
  * `toISOString()`.
  */
 export type KeyValue =

@@ -24,8 +24,8 @@ export type LockDefaults = ResolvedLockOptions & {
 };
 
 /**
- * Set while an idempotent call repeats the work of another process. If that has crashed, its locks can outlast the lease
- * of its record, because each is renewed at its own time.
+ * Set while an idempotent call repeats the work of another process. If that has crashed, its locks can outlast the
+ * lease of its record, because each is renewed at its own time.
  */
 export const takeover = new AsyncContext<true>();
 

@@ -12,10 +12,10 @@ import { readScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope, type Scope
 
 export interface HeaderKeyOptions {
   /**
-   * The owner of a key: a function of the request that returns the caller's ID, so that each caller has keys of its own.
-   * With `'global'`, every client that sends a key receives that key's response. Default: the `scope` of the decorator
-   * or the module. The owner is stored and can be logged, so it must not be a secret, such as an API key. After a deploy
-   * that changes its results, a retry of an earlier request runs the method again.
+   * The owner of a key: a function of the request that returns the caller's ID, so that each caller has keys of its
+   * own. With `'global'`, every client that sends a key receives that key's response. Default: the `scope` of the
+   * decorator or the module. The owner is stored and can be logged, so it must not be a secret, such as an API key.
+   * After a deploy that changes its results, a retry of an earlier request runs the method again.
    */
   readonly scope?: IdempotencyScope | 'global' | undefined;
   /**

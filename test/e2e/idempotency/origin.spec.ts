@@ -397,15 +397,15 @@ describe('the start-up', () => {
   class Handlers {
     @Post('template')
     @Idempotent('template:<ctx.user.id>')
-    template() {}
+    async template() {}
 
     @Post('header')
     @Idempotent(header('Idempotency-Key'))
-    header() {}
+    async header() {}
 
     @Mutation(() => Int)
     @Idempotent(() => 'k', { name: 'resolver' })
-    resolver() {}
+    async resolver() {}
 
     @MessagePattern('request')
     @Idempotent('request:<id>')
@@ -421,14 +421,14 @@ describe('the start-up', () => {
 
     @EventPattern('event')
     @Idempotent('event:<0>')
-    event(_id: string, _context: object) {}
+    async event(_id: string, _context: object) {}
 
     @Post('webhook')
     @Idempotent('webhook:<0>', { webhook: true })
-    webhook(_id: string) {}
+    async webhook(_id: string) {}
 
     @Idempotent('service:<0>')
-    service(_id: string, _amount: number) {}
+    async service(_id: string, _amount: number) {}
   }
 
   it.each([
