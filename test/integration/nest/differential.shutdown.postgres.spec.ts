@@ -28,7 +28,8 @@ const COUNT = 15;
 const WORK_MS = 20;
 
 const lock = (key: string | string[] = '<edit.document>') => DistributedLock(key, { wait: '1m' }) as MethodDecorator;
-const idempotent = () => Idempotent('write:<edit.document>:<edit.id>', { shared: true }) as MethodDecorator;
+const idempotent = () =>
+  Idempotent('write:<edit.document>:<edit.id>', { shared: true, scope: 'global' }) as MethodDecorator;
 
 const cleanUps = useCleanUps();
 let server: PostgresServer;

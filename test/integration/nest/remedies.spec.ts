@@ -99,7 +99,7 @@ describe('a name that @Transactional() hides', () => {
     });
 
     it('still charges each order of a user once', async () => {
-      const { orders, gauge } = await follow(Idempotent);
+      const { orders, gauge } = await follow((key) => Idempotent(key, { fingerprint: (userId: string) => userId }));
       for (const id of ['7', '8', '7']) await orders.pay('ada', order(id));
       expect(gauge.runs).toBe(2);
     });
