@@ -18,7 +18,7 @@ import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-ha
 import type { IdempotencyOptions } from './idempotency-options.js';
 import type { CallIdentity } from './identity/call-identity.js';
 import { omissionError, serviceOmissions, type Declaration } from './identity/declaration.js';
-import type { ReadIncoming } from './identity/incoming.js';
+import { replyingTransportsOf, type ReadIncoming } from './identity/incoming.js';
 import type { Identify } from './identity/key-strategies.js';
 import { contextInServiceError, type Operation } from './identity/operation.js';
 import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
@@ -71,6 +71,7 @@ export function wrap(
 ): Method {
   const { id, name, headerKey, webhook, options, callSite, needsRequest, declared } = idempotent;
   const hasHeaderKey = headerKey !== undefined;
+  let replies: boolean | undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
@@ -90,8 +91,10 @@ export function wrap(
     const context = request ?? ((lockScope && isHandler) || isReplaced ? current?.context : undefined);
     const incoming = (context ?? lockScope) ? idempotent.readIncoming(context, args) : undefined;
     if (incoming === undefined) checkDirectCall(idempotent, this as object, runtime.settings.allowDirectCalls);
+    const bypassesHandler = incoming === undefined && (replies ??= replyingTransportsOf(declared()).length > 0);
     const identity =
-      (response && identities.get(response)) ?? (await identify({ self: this, args, runtime, request, incoming }));
+      (response && identities.get(response)) ??
+      (await identify({ self: this, args, runtime, request, incoming, bypassesHandler }));
     if (identity === undefined) return method.apply(this, args);
     if (response) identities.set(response, identity);
 

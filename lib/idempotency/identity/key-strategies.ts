@@ -19,7 +19,7 @@ import {
   type Operation,
   type OperationNames,
 } from './operation.js';
-import { callerOrigin, contentOrigin, type Origin } from './origin.js';
+import { callerOrigin, contentOrigin, NO_CALLER, type Origin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
 import { readScope, type IdempotencyScope, type Scope } from './scope.js';
@@ -35,6 +35,8 @@ interface MethodCall {
   readonly request: ExecutionContext | undefined;
   /** The request on any transport, if Nest calls the method as its handler. */
   readonly incoming: Incoming | undefined;
+  /** Whether the method also replies to requests, but this call is not one. */
+  readonly bypassesHandler: boolean;
 }
 
 /** Returns the identity of a call, or `undefined` if it runs without a record. */
@@ -83,7 +85,9 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
       fingerprint: await readInput(call, callSite, () => fingerprintOf(payload ?? undefined, callSite)),
       equivalent: fingerprint && (payload ?? null) === null ? fingerprintOf(null, callSite) : undefined,
       ignoresFingerprint,
-      origin: scope && (await originOf(call, settings, scope, payload === undefined && !ignoresFingerprint)),
+      origin: call.bypassesHandler
+        ? NO_CALLER
+        : scope && (await originOf(call, settings, scope, payload === undefined && !ignoresFingerprint)),
     };
   };
   return { operation, identify };

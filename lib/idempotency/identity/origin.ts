@@ -19,6 +19,9 @@ export function differenceOf(origin: Origin, stored: unknown): string | undefine
   return Object.keys(origin).find((name) => stored[name] && origin[name] !== stored[name]);
 }
 
+/** The origin of a call that the application makes to its own handler. Its outcome may be that of any user. */
+export const NO_CALLER: Origin = { caller: 'none' };
+
 /** @param caller the result of the scope, or `null` if the outcome is for everybody */
 export function callerOrigin(caller: string | null): Origin {
   return caller === null ? {} : { caller: fingerprintOf([caller], 'the scope').slice(0, DIGEST_LENGTH) };

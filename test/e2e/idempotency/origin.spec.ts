@@ -287,7 +287,7 @@ async function start(adapter?: AbstractHttpAdapter, options?: Partial<Idempotenc
   const module = await compile({ controllers: [Refunds, Override] }, { scope: userId, ...options });
   const app = module.createNestApplication(adapter!);
   const events = watchEvents(app.get(IdempotencyService));
-  return { events, send: await serve(app) };
+  return { app, events, send: await serve(app) };
 }
 
 async function expectSecond(status: number, [, path, first, second, difference]: Pair, adapter: AbstractHttpAdapter) {
@@ -306,6 +306,14 @@ describe.each(http1Platforms)('on %s', (_, { adapter }) => {
   it.each(REPEATS.map((pair) => [pair[0], pair] as const))('replays to %s', (_name, pair) =>
     expectSecond(201, pair, adapter()),
   );
+});
+
+it("does not replay the result of the application's own call of a handler to a user, unless it is public", async () => {
+  const { app, send } = await start();
+  const refunds = app.get(Refunds);
+  expect([await refunds.refund(7), await refunds.refund(7), await refunds.public('7')]).toEqual([1, 1, 2]);
+  expect(await send({ path: '/orders/7', ...BOB })).toMatchObject({ status: 422 });
+  expect(await send({ path: '/public/7', ...BOB })).toEqual({ status: 201, body: '2' });
 });
 
 it('refuses a body that no parser has read, unless a fingerprint replaces it', async () => {
