@@ -85,7 +85,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
    * handler, it is 5 min.
    *
    * Keep it above `lockTtl` plus the duration of the callback. A repeat that takes over also waits for the locks of the
-   * earlier call to expire, unless those have a `wait` of their own.
+   * earlier call to expire, unless those have a `wait` of their own. On Redis, only a repeat that has waited for the
+   * lease knows that it takes over.
    *
    * A request whose client has disconnected keeps waiting, but newer requests go ahead of it. If the first call leaves
    * no record, one waiting call runs, and the others keep waiting.

@@ -80,7 +80,7 @@ export function unreadParameters(template: string, info: MethodInfo): string[] {
   const length = arity ?? Math.max(method.length, names.length + Number(!isComplete));
   return Array.from({ length }, (_, position) => position)
     .filter((position) => !read.includes(position))
-    .map((position) => names[position]?.join(', ') || `parameter ${position}`);
+    .map((position) => names[position]?.join(', ') || `<${position}>`);
 }
 
 function templateResolver(template: unknown, info: MethodInfo, parameters: Parameters): (call: Call) => string {

@@ -40,7 +40,7 @@ export function incomingReader(prototype: object, name: string | symbol, callSit
   const contentOf = (transport: Transport, context: ExecutionContext | undefined, args: readonly unknown[]) => {
     if (transport === 'http')
       return routeContent(context as ExecutionContext, (cache.http ??= routeParameters(type, name)), args, callSite);
-    if (transport === 'graphql') return { arguments: context?.getArgByIndex<unknown>(1) };
+    if (transport === 'graphql') return { input: context?.getArgByIndex<unknown>(1) };
     // A custom parameter decorator can read any part of the message.
     if (context && hasCustomParameter(type, name))
       return { message: context.getArgByIndex<unknown>(transport === 'ws' ? 1 : 0) };

@@ -60,7 +60,7 @@ function uploadsOf({ file, files }: HttpRequest, callSite: string): Promise<unkn
 const unavailable = (what: string, callSite: string): Error =>
   optionError(
     callSite,
-    `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content`,
+    `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content, or to () => null if the method ignores it`,
   );
 
 /**

@@ -35,7 +35,8 @@ export async function readScope(scope: Scope, request: unknown, callSite: string
     const cause = optionError(
       callSite,
       `scope returned ${show(caller)}, so the method did not run. If the route receives the events of a provider, set webhook: true. ` +
-        "Otherwise refuse an unknown caller in a guard, or give the method a scope of its own: 'global' if everybody may receive its result",
+        "Otherwise refuse an unknown caller in a guard. If everybody may receive the result, set scope: 'global' in header(), or without that on the decorator. " +
+        'On a message handler, scope receives the client or the context, and not the payload',
     );
     logger.error(cause.message);
     throw new InternalServerErrorException(undefined, { cause });
