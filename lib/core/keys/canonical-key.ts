@@ -5,6 +5,8 @@ const UUID = `(?<!%[\\da-f]?)[\\da-f]{8}(?:${HYPHEN}[\\da-f]{4}){3}${HYPHEN}[\\d
 /** An ObjectId, or a UUID without hyphens, that is no part of a longer hexadecimal number. */
 const HEX_ID = '(?<=^|[^\\da-f%]|%[\\da-f]{2})(?:[\\da-f]{32}|[\\da-f]{24})(?![\\da-f])';
 const ID = new RegExp(`${UUID}|${HEX_ID}`, 'gi');
+/** Every ID has one. Most text does not, and this finds out several times faster. */
+const HEX_RUN = /[\dA-Fa-f]{12}/;
 
 /** Rewrites each UUID and ObjectId in a key. Escapes stay in upper case. */
 export function mapIds(key: string, rewrite: (id: string) => string): string {
@@ -13,5 +15,5 @@ export function mapIds(key: string, rewrite: (id: string) => string): string {
 
 /** Returns a key with its UUIDs and ObjectIds in lower case, because databases take both cases for one ID. */
 export function canonicalKey(key: string): string {
-  return key.length >= 24 && /[A-F]/.test(key) ? mapIds(key, (id) => id.toLowerCase()) : key;
+  return key.length >= 24 && /[A-F]/.test(key) && HEX_RUN.test(key) ? mapIds(key, (id) => id.toLowerCase()) : key;
 }
