@@ -4,7 +4,7 @@ import { checkSize } from '../../core/result-codec.js';
 import { section } from '../../utils/pages.js';
 import { sizeOf } from '../../utils/plain-data.js';
 import { printable } from '../../utils/printable.js';
-import { differenceOf } from '../identity/origin.js';
+import { differenceOf, NO_CALLER } from '../identity/origin.js';
 import type { IdempotentCall } from './idempotent-call.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
 import type { RecordCodec, SealedOutcome } from './record-codec.js';
@@ -86,7 +86,8 @@ export class CallRecord {
     if (content.kind === 'response') responses.set(reply, content);
     if (!this.#accepts(fingerprint, content.equivalent)) throw new IdempotencyMismatchError(key);
     const difference = differenceOf(origin, content.origin);
-    if (difference === undefined) return content;
+    // A direct call cannot receive a response anyway, and that error says why.
+    if (difference === undefined || (origin === NO_CALLER && content.kind === 'response')) return content;
     this.context.warnThrottled(
       `${callSite} ${difference}`,
       () =>
