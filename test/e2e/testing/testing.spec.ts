@@ -53,18 +53,16 @@ class OrderController {
   }
 
   @Post(':id/ship')
-  @Idempotent('ship:<id>')
+  @Idempotent('ship:<id>', { scope: 'global' })
   async ship(@Param('id') id: string): Promise<string> {
     return `${id} at ${performance.now()}`;
   }
 }
 
-const scope = () => 'user';
-
 @Module({
   imports: [
     LockModule.forRoot({ store: redisStore({ url: 'redis://redis.internal:6379' }) }),
-    IdempotencyModule.forRoot({ records: redisRecords({ url: 'redis://redis.internal:6379' }), scope }),
+    IdempotencyModule.forRoot({ records: redisRecords({ url: 'redis://redis.internal:6379' }) }),
   ],
   controllers: [OrderController],
   providers: [OrderService, Shop],
@@ -195,7 +193,7 @@ it('an e2e test starts without the server of the application', async () => {
     .overrideProvider(LOCK_MODULE_OPTIONS)
     .useValue(testLocks().options)
     .overrideProvider(IDEMPOTENCY_MODULE_OPTIONS) // if the application has IdempotencyModule
-    .useValue({ ...testIdempotency(), scope }) // the scope of your module
+    .useValue(testIdempotency())
     .compile();
   const app = await moduleFixture.createNestApplication({ logger: silent }).init();
   await request(app.getHttpServer()).post('/orders/7/pay').expect(201);
