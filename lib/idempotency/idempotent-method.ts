@@ -26,7 +26,7 @@ import type { IdempotentCall, LeaseState } from './records/idempotent-call.js';
 import { checkResult, execute, type Execution } from './records/outcome.js';
 
 /** One use of `@Idempotent()`. */
-export interface IdempotentMethod extends Declaration {
+interface IdempotentMethod extends Declaration {
   readonly id: symbol;
   readonly name: string | symbol;
   /** `undefined` for a `header()` key, which belongs to its route. */
@@ -70,8 +70,8 @@ export function wrap(
   probe: BodyProbe | undefined,
 ): Method {
   const { id, name, headerKey, webhook, options, callSite, needsRequest, declared } = idempotent;
-  const hasHeaderKey = headerKey !== undefined;
-  let replies: boolean | undefined;
+  const recordsRefusals = headerKey !== undefined && !webhook;
+  let isReplyingHandler: boolean | undefined;
   return async function (...args) {
     const ref = injectedRef(this, IDEMPOTENCY_RUNTIME, callSite) as IdempotencyRuntimeRef;
     const runtime = ref.current ?? (await ref.started(callSite));
@@ -91,7 +91,8 @@ export function wrap(
     const context = request ?? ((lockScope && isHandler) || isReplaced ? current?.context : undefined);
     const incoming = (context ?? lockScope) ? idempotent.readIncoming(context, args) : undefined;
     if (incoming === undefined) checkDirectCall(idempotent, this as object, runtime.settings.allowDirectCalls);
-    const bypassesHandler = incoming === undefined && (replies ??= replyingTransportsOf(declared()).length > 0);
+    const bypassesHandler =
+      incoming === undefined && (isReplyingHandler ??= replyingTransportsOf(declared()).length > 0);
     const identity =
       (response && identities.get(response)) ??
       (await identify({ self: this, args, runtime, request, incoming, bypassesHandler }));
@@ -126,8 +127,7 @@ export function wrap(
       // Last, because V8 is much slower at adding properties after a spread.
       ...identity,
     };
-    if (current && response)
-      return runRequest(runtime, { recordsRefusals: hasHeaderKey && !webhook, ...call }, current, response);
+    if (current && response) return runRequest(runtime, { recordsRefusals, ...call }, current, response);
     if (lockScope === undefined) return runtime.run(call);
     return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };

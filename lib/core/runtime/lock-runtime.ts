@@ -67,11 +67,11 @@ export class LockRuntime {
     const keys = checkKeys(givenKeys, callSite).map(canonicalKey);
     const options = this.resolve(givenOptions, callSite);
     const backend = this.backendFor(options, callSite);
-    const outwaitsCrash = takeover.get() && givenOptions?.wait === undefined && !this.defaults.isWaitSet;
+    const extendsWait = takeover.get() && givenOptions?.wait === undefined && !this.defaults.isWaitSet;
     const call: BodyCall<T> = {
       backend,
       keys,
-      options: outwaitsCrash ? { ...options, wait: options.wait + backend.ttlOf(options) } : options,
+      options: extendsWait ? { ...options, wait: options.wait + backend.ttlOf(options) } : options,
       template: checkTemplates(options.template, keys, callSite),
       signal: signal ?? options.signal,
       endless,

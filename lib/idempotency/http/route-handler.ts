@@ -232,9 +232,8 @@ function endingOf(
   if (isCompleted && 'error' in outcome && !byHandler) return 'late-failure';
   if (isCompleted || !('error' in outcome)) return isRefusalStatus(status) ? 'refusal' : 'success';
   const { error } = outcome;
-  if (error instanceof HttpException)
-    return !isLockError(error) && isRefusalStatus(error.getStatus()) ? 'refusal' : 'failure';
-  // A filter can choose a status for any other error. One that the error has brought along is that of another service.
-  const isChosen = !isLockError(error) && property(error, 'statusCode') !== status;
-  return isChosen && isRefusalStatus(status) ? 'refusal' : 'failure';
+  if (isLockError(error)) return 'failure';
+  if (error instanceof HttpException) return isRefusalStatus(error.getStatus()) ? 'refusal' : 'failure';
+  // An exception filter can choose the status for any other error. The error's own `statusCode` is another service's.
+  return isRefusalStatus(status) && property(error, 'statusCode') !== status ? 'refusal' : 'failure';
 }

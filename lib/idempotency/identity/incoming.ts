@@ -43,7 +43,7 @@ export function incomingReader(prototype: object, name: string | symbol, callSit
     if (transport === 'graphql') return { input: context?.getArgByIndex<unknown>(1) };
     // A custom parameter decorator can read any part of the message.
     if (context && hasCustomParameter(type, name))
-      return { message: context.getArgByIndex<unknown>(transport === 'ws' ? 1 : 0) };
+      return { message: (transport === 'ws' ? context.switchToWs() : context.switchToRpc()).getData<unknown>() };
     return { message: payloadIn((cache[transport] ??= messageParameters(type, name, transport)), args) };
   };
 

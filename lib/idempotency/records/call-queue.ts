@@ -227,10 +227,10 @@ export class CallQueue {
       const found = await this.backend.acquire(this.key, owner, fingerprint, lockTtl, waiter.gone.signal);
       if (found.state !== 'acquired') return found;
       isGranted = true;
-      const former = formerKey === undefined ? undefined : await this.backend.read(formerKey, owner, lockTtl);
-      if (former !== undefined) {
+      const former = formerKey && (await this.backend.read(formerKey, owner, lockTtl));
+      if (former) {
         await this.backend.release(this.key, owner);
-        return { ...former, key: formerKey as string };
+        return { ...former, key: formerKey };
       }
       const isSlow = this.clock.now() > renewalTime(validUntil, lockTtl);
       // After a request without a reply, the lease may date from that request.

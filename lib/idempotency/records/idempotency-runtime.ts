@@ -64,6 +64,7 @@ interface RecordRequest {
   /** Identifies the store and the key. */
   readonly id: string;
   readonly recordKey: string;
+  readonly formerKey: Call['formerKey'];
   readonly backend: RecordBackend;
   readonly settings: ResolvedCallSettings;
 }
@@ -192,11 +193,13 @@ export class IdempotencyRuntime {
     const given = readCallOptions(this.settings, call.options, call.callSite);
     const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
     const settings = withStoreDefaults(given, backend.store, call.minDefaultWait);
-    const recordKey = this.recordKeyOf(call.operation, canonicalKey(call.key));
+    const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
+    const recordKey = this.recordKeyOf(call.operation, key);
+    const formerKey = sentKey === key ? undefined : this.recordKeyOf(call.operation, sentKey);
     const id = JSON.stringify([backend.name, recordKey]);
     this.running.refuseNested(id, call);
     try {
-      return await this.acquireRecord(call, { id, recordKey, backend, settings });
+      return await this.acquireRecord(call, { id, recordKey, formerKey, backend, settings });
     } catch (error) {
       this.report(outcomeOfFailedWait(error, call.options.signal), call);
       throw error;
@@ -205,9 +208,9 @@ export class IdempotencyRuntime {
 
   private async acquireRecord(
     idempotentCall: IdempotentCall,
-    { id, recordKey, backend, settings }: RecordRequest,
+    { id, recordKey, formerKey, backend, settings }: RecordRequest,
   ): Promise<Acquisition | StoredOutcome> {
-    const { key, sentKey = key, operation, fingerprint, options, execute } = idempotentCall;
+    const { key, fingerprint, options, execute } = idempotentCall;
     const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf } = settings;
     const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
     const records = backend.store;
@@ -215,7 +218,7 @@ export class IdempotencyRuntime {
     const owner = ownerToken();
     const call: Call = {
       key,
-      formerKey: sentKey === canonicalKey(key) ? undefined : this.recordKeyOf(operation, sentKey),
+      formerKey,
       owner,
       fingerprint,
       accepts: (other) => record.mayAccept(other),
