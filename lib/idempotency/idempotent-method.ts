@@ -133,9 +133,7 @@ export function wrap(
   };
 }
 
-/**
- * Refuses a call without a request that needs one, or that of a lazily loaded service, which the start-up does not see.
- */
+/** Checks a call that has no request. The start-up checks most of this too, but not in lazily loaded modules. */
 function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirectCalls: boolean): void {
   const { name, headerKey, needsRequest, callSite } = idempotent;
   const method = idempotent.declared();

@@ -5,7 +5,7 @@ const UUID = `(?<!%[\\da-f]?)[\\da-f]{8}(?:${HYPHEN}[\\da-f]{4}){3}${HYPHEN}[\\d
 /** An ObjectId, or a UUID without hyphens, that is no part of a longer hexadecimal number. */
 const HEX_ID = '(?<=^|[^\\da-f%]|%[\\da-f]{2})(?:[\\da-f]{32}|[\\da-f]{24})(?![\\da-f])';
 const ID = new RegExp(`${UUID}|${HEX_ID}`, 'gi');
-/** Every ID has one. Most text does not, and this finds out several times faster. */
+/** A cheap test before `ID`: every UUID and ObjectId has 12 hexadecimal digits in a row, and most text does not. */
 const HEX_RUN = /[\dA-Fa-f]{12}/;
 
 /** Rewrites each UUID and ObjectId in a key. Escapes stay in upper case. */

@@ -85,7 +85,7 @@ export function serviceOmissions(
   return [{ problem: 'service', subject: `${callSite} (${uncompared.join(', ')})` }];
 }
 
-/** Returns one error for all omissions, so that one attempt to start shows the whole work. */
+/** Returns one error for all omissions, so that the user can fix them all after one failed start-up. */
 export function omissionError(omissions: readonly Omission[]): LockOptionsError {
   const sentences = [...Map.groupBy(omissions, ({ problem }) => problem)].map(
     ([problem, group]) => `${[...new Set(group.map(({ subject }) => subject))].join('; ')}: ${PROBLEMS[problem]}.`,

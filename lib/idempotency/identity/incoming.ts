@@ -69,8 +69,8 @@ async function routeContent(
   callSite: string,
 ): Promise<Record<string, unknown>> {
   const { params, query } = context.getArgByIndex<HttpRequest>(0);
-  // As the handler receives them, because a pipe can parse `7` and `007` into one value. An entity that it loads
-  // changes.
+  // A parameter counts as its pipe has parsed it, so that `7` and `007` are equal. If the pipe loads an entity, which
+  // the first call may change, it counts as it was sent.
   const parsed = Object.entries({ ...params }).map(([name, sent]): [string, unknown] => {
     const value =
       argumentAt(`params,${name}`, parameters, args) ?? property(argumentAt('params', parameters, args), name);

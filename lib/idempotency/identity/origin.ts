@@ -32,12 +32,12 @@ export function callerOrigin(caller: string | null): Origin {
  * @throws LockOptionsError if a part is not data, such as a stream
  */
 export function contentOrigin(content: Readonly<Record<string, unknown>>, callSite: string, suffix = ''): Origin {
-  const digestOf = (data: unknown): string => fingerprintOf(data ?? {}, callSite, asSent).slice(0, DIGEST_LENGTH);
+  const digestOf = (data: unknown): string => fingerprintOf(data ?? {}, callSite, normalize).slice(0, DIGEST_LENGTH);
   return Object.fromEntries(Object.entries(content).map(([name, data]) => [name + suffix, digestOf(data)]));
 }
 
-/** Reads a DTO as the data from which a pipe has made it, and an ID as it is spelled in a key. */
-function asSent(value: unknown): unknown {
+/** Converts a DTO instance to plain data, and lowercases the IDs in a string, as in a key. */
+function normalize(value: unknown): unknown {
   if (typeof value === 'string') return value.length <= MAX_KEY_LENGTH ? canonicalKey(value) : value;
   if (!isObject(value) || describeNonData(value) === undefined) return value;
   if (hasMethod(value, 'toJSON')) return (value as { toJSON(): unknown }).toJSON();

@@ -35,7 +35,7 @@ export async function readScope(scope: Scope, request: unknown, callSite: string
     const cause = optionError(
       callSite,
       `scope returned ${show(caller)}, so the method did not run. If the route receives the events of a provider, set webhook: true. ` +
-        "Otherwise refuse an unknown caller in a guard. If everybody may receive the result, set scope: 'global' in header(), or without that on the decorator. " +
+        "Otherwise refuse an unknown caller in a guard. If everybody may receive the result, set scope: 'global' on the decorator, or in header() if the route uses that. " +
         'On a message handler, scope receives the client or the context, and not the payload',
     );
     logger.error(cause.message);

@@ -86,7 +86,7 @@ export class CallRecord {
     if (content.kind === 'response') responses.set(reply, content);
     if (!this.#accepts(fingerprint, content.equivalent)) throw new IdempotencyMismatchError(key);
     const difference = differenceOf(origin, content.origin);
-    // A direct call cannot receive a response anyway, and that error says why.
+    // A direct call cannot replay an HTTP response, so it gets the more precise IdempotencyNotReplayableError.
     if (difference === undefined || (origin === NO_CALLER && content.kind === 'response')) return content;
     this.context.warnThrottled(
       `${callSite} ${difference}`,
@@ -106,7 +106,7 @@ export class CallRecord {
   #accepts(fingerprint: string, equivalent: unknown = fingerprint): boolean {
     const { call } = this;
     if (call.ignoresFingerprint || fingerprint === call.fingerprint) return true;
-    // A record without either was made before a deploy gave its method a fingerprint.
+    // A decorated method keeps the records that it wrote before a deploy gave it a fingerprint.
     return equivalent === call.equivalent || (equivalent === '' && call.operation !== undefined);
   }
 
