@@ -4,8 +4,9 @@ import { within } from '../../core/deadline.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { transactionOf } from '../../sql-access/executor.js';
 import { readText } from '../../sql-access/results.js';
+import { unlessItThrows } from '../../utils/members.js';
 import { CurrentRequest } from '../interceptors/current-request.js';
-import { isOpenTransaction, unlessItThrows } from './library-objects.js';
+import { isOpenTransaction } from './libraries.js';
 
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;

@@ -5,9 +5,11 @@ import { enclosingTransactions, TransactionScope } from '../../core/engine/trans
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { executorOf } from '../../sql-access/executor.js';
+import { isMysqlConnection } from '../../sql-access/libraries/mysql2.js';
 import { MYSQL_STATUS } from '../../sql-access/results.js';
+import { fieldOf, hasMembers, unlessItThrows } from '../../utils/members.js';
 import { isInRepeatableRead, openBeginOf, type Begin } from './isolation.js';
-import { fieldOf, hasMembers, isMysqlConnection, isOpenTransaction, unlessItThrows } from './library-objects.js';
+import { isOpenTransaction } from './libraries.js';
 
 /** The usual names of a transaction in an object of options, a request or a repository. */
 const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');

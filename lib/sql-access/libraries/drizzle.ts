@@ -1,6 +1,9 @@
 import { hasMethod } from '../../core/options/index.js';
+import { fieldOf, inherits } from '../../utils/members.js';
+import { wrap } from '../../utils/method-wrappers.js';
 import { has, type Client, type Recognize, type SqlDialect, type Statement } from './common/client.js';
 import { affectedRows, driverRows } from './common/driver-results.js';
+import type { Transactions } from './common/transactions.js';
 import { callbackOf, notATransaction, unknownVersion } from './common/unusable.js';
 import { ONE_LOCK_ADVICE, sqlite } from './sqlite.js';
 
@@ -56,3 +59,15 @@ export function drizzle(db: unknown, recognize: Recognize): Client | undefined {
       recognize(db.$client) ? { pool: db.$client } : ` on a driver that the store does not use. Pass ${instead}`,
   };
 }
+
+const isDrizzle = (db: unknown): boolean => inherits(Object(db) as object, 'transaction', 'selectDistinct');
+
+export const drizzleTransactions: Transactions = {
+  // It says so forever.
+  isOpen: (db) => isDrizzle(db) && inherits(db, 'rollback'),
+  follow(db, begins) {
+    const primary = [db, fieldOf(db, '$primary')].find(isDrizzle);
+    wrap(primary, ['transaction'], begins());
+    return primary !== undefined;
+  },
+};

@@ -1,16 +1,17 @@
-// The supported SQL libraries. Each has a file with a function that recognizes its objects.
+// The supported SQL libraries. Each has one file with all that the package knows about it.
 import { adapter } from './adapter.js';
 import type { Client, Recognize } from './common/client.js';
-import { drizzle } from './drizzle.js';
-import { knex } from './knex.js';
-import { kysely } from './kysely.js';
-import { mikroOrm } from './mikro-orm.js';
+import type { Transactions } from './common/transactions.js';
+import { drizzle, drizzleTransactions } from './drizzle.js';
+import { knex, knexTransactions } from './knex.js';
+import { kysely, kyselyTransactions } from './kysely.js';
+import { mikroOrm, mikroOrmTransactions } from './mikro-orm.js';
 import { mysql2 } from './mysql2.js';
-import { pg } from './pg.js';
-import { prisma, refusePrisma8 } from './prisma.js';
-import { sequelize } from './sequelize.js';
+import { pg, pgTransactions } from './pg.js';
+import { prisma, prismaTransactions, refusePrisma8 } from './prisma.js';
+import { sequelize, sequelizeTransactions } from './sequelize.js';
 import { sqlite } from './sqlite.js';
-import { typeorm } from './typeorm.js';
+import { typeorm, typeormTransactions } from './typeorm.js';
 
 /**
  * Returns the `Client` of one of the library's objects, and `undefined` for any other value.
@@ -33,6 +34,17 @@ const LIBRARIES: readonly Library[] = [
   mysql2,
   pg,
   sqlite,
+];
+
+export const SQL_TRANSACTIONS: readonly Transactions[] = [
+  typeormTransactions,
+  sequelizeTransactions,
+  prismaTransactions,
+  mikroOrmTransactions,
+  kyselyTransactions,
+  knexTransactions,
+  drizzleTransactions,
+  pgTransactions,
 ];
 
 /**

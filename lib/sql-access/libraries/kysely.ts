@@ -1,4 +1,7 @@
+import { inherits } from '../../utils/members.js';
+import { derive, withCallback, wrap, type Around } from '../../utils/method-wrappers.js';
 import { has, type Client, type SqlDialect, type Statement } from './common/client.js';
+import type { Begins, Transactions } from './common/transactions.js';
 import { callbackOf, hasEnded, hidesSettings, notATransaction } from './common/unusable.js';
 
 /** What each dialect makes of the same query. Kysely has no public member that names its database. */
@@ -59,4 +62,36 @@ function kyselySchema(db: Kysely): string | undefined {
     // A plugin of the application has refused the unknown table.
     return undefined;
   }
+}
+
+const isKysely = (db: object): boolean => inherits(db, 'executeQuery', 'withoutPlugins');
+
+export const kyselyTransactions: Transactions = {
+  isOpen: (db) => isKysely(db) && db['isTransaction'] === true && !db['isCommitted'] && !db['isRolledBack'],
+  follow(db, begins) {
+    if (!isKysely(db)) return false;
+    follow(db, begins);
+    return true;
+  },
+};
+
+const COPIES = 'withSchema withPlugin withoutPlugins withTables $extendTables $pickTables $omitTables'.split(' ');
+
+function follow(db: unknown, begins: Begins): void {
+  const followBuilder = (builder: unknown, level?: unknown): void => {
+    const begin = begins(() => level);
+    wrap(builder, ['execute'], begin);
+    derive(builder, ['setIsolationLevel'], (next, [given]) => followBuilder(next, given));
+    derive(builder, ['setAccessMode'], (next) => followBuilder(next, level));
+  };
+  derive(db, ['transaction', 'startTransaction'], (builder) => followBuilder(builder));
+  derive(db, COPIES, (copy) => follow(copy, begins));
+  const onConnection: Around = (method, args) =>
+    method(
+      withCallback(args, (callback, [single]) => {
+        follow(single, begins);
+        return callback();
+      }),
+    );
+  derive(db, ['connection'], (builder) => wrap(builder, ['execute'], onConnection));
 }

@@ -1,4 +1,6 @@
 import { isObject } from '../../core/options/index.js';
+import { call, inherits } from '../../utils/members.js';
+import { wrap } from '../../utils/method-wrappers.js';
 import {
   has,
   type Client,
@@ -7,6 +9,7 @@ import {
   type Settings,
   type UnusableReason,
 } from './common/client.js';
+import type { Transactions } from './common/transactions.js';
 import { callbackOf, computesSettings, OTHER_SQLITE } from './common/unusable.js';
 import { knex } from './knex.js';
 
@@ -78,3 +81,15 @@ function mikroOrm7Connections(em: MikroManager, database: unknown, instead: stri
   if (database === 'postgresql') return { settings };
   return typeof settings['password'] === 'function' ? computesSettings('a function', instead) : { settings };
 }
+
+const isManager = (db: object): boolean => inherits(db, 'isInTransaction', 'transactional');
+
+export const mikroOrmTransactions: Transactions = {
+  isOpen: (em) => isManager(em) && call(em, 'isInTransaction') === true,
+  follow(em, begins) {
+    if (!isManager(em)) return false;
+    // Its forks share the connection.
+    wrap(call(em, 'getConnection'), ['transactional', 'begin'], begins());
+    return true;
+  },
+};

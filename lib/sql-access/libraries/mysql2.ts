@@ -1,5 +1,6 @@
 import { promisify } from 'node:util';
 import { hasMethod, isObject } from '../../core/options/index.js';
+import { inherits } from '../../utils/members.js';
 import { MYSQL_PLAIN } from '../results.js';
 import { has, type Client, type Statement } from './common/client.js';
 import { affectedRows } from './common/driver-results.js';
@@ -41,3 +42,5 @@ export function mysql2(db: unknown): Client | undefined {
         : { connection: core, origin: config, isKnownOpen: false },
   };
 }
+
+export const isMysqlConnection = (db: object): boolean => inherits(db, 'beginTransaction', 'changeUser');

@@ -1,5 +1,7 @@
+import { call, inherits } from '../../utils/members.js';
 import { PG_PLAIN } from '../results.js';
 import { has, type Client, type Statement } from './common/client.js';
+import type { Transactions } from './common/transactions.js';
 import { MOCK_ADVICE, notATransaction } from './common/unusable.js';
 
 export interface Pg {
@@ -24,3 +26,7 @@ export function pg(db: unknown): Client | undefined {
         : notATransaction(`a client from pool.connect() after its BEGIN. ${MOCK_ADVICE}`),
   };
 }
+
+export const pgTransactions: Transactions = {
+  isOpen: (db) => inherits(db, 'getTransactionStatus') && call(db, 'getTransactionStatus') === 'T',
+};

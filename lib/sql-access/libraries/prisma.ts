@@ -1,8 +1,12 @@
 import { setImmediate } from 'node:timers/promises';
+import { types } from 'node:util';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { hasMethod } from '../../core/options/index.js';
+import { fieldOf, type Members } from '../../utils/members.js';
+import { wrap } from '../../utils/method-wrappers.js';
 import { section } from '../../utils/pages.js';
 import { has, type Client, type Statement } from './common/client.js';
+import { isolationLevelIn, type Transactions } from './common/transactions.js';
 import { callbackOf, hidesSettings, notATransaction, unknownVersion } from './common/unusable.js';
 
 const TESTED_VERSION = '7';
@@ -53,3 +57,23 @@ export function refusePrisma8(db: unknown): undefined {
       `See ${section('Prisma', 'guides/sql-libraries.md')}.`,
   );
 }
+
+/** A client of Prisma 7 is a Proxy that hides its prototype. */
+const isPrisma7 = (db: object): boolean => types.isProxy(db) && Reflect.get(db, Symbol.toStringTag) === 'PrismaClient';
+
+export const prismaTransactions: Transactions = {
+  // It says so forever.
+  isOpen: (db) => isPrisma7(db) && !hasMethod(db, '$connect'),
+  follow(db, begins) {
+    if (isPrisma7(db)) {
+      const config = db['_engineConfig'] as Members | undefined;
+      const begin = begins(() => isolationLevelIn([config?.['transactionOptions']]));
+      // Each extended client inherits the wrapper, and so does the client of a transaction.
+      wrap(db['_originalClient'], ['$transaction'], begin);
+      return true;
+    }
+    const isPrisma8 = ['transaction', 'toSql', 'raw'].every((name) => fieldOf(db, name));
+    if (isPrisma8) wrap(db, ['transaction'], begins());
+    return isPrisma8;
+  },
+};

@@ -1,4 +1,6 @@
 import { hasMethod, isObject } from '../../core/options/index.js';
+import { inherits } from '../../utils/members.js';
+import { wrap } from '../../utils/method-wrappers.js';
 import {
   has,
   type Client,
@@ -8,6 +10,7 @@ import {
   type UnusableReason,
 } from './common/client.js';
 import { copyOf, forMysql2, pick } from './common/settings.js';
+import { isolationLevelIn, type Transactions } from './common/transactions.js';
 import {
   callbackOf,
   computesSettings,
@@ -107,3 +110,13 @@ function sequelizeConnections(instance: Sequelize, instead: string): Connections
     onConnect: searchPath || instance.hasHook('afterConnect') ? onConnect : undefined,
   };
 }
+
+export const sequelizeTransactions: Transactions = {
+  isOpen: (db) => inherits(db, 'afterCommit', 'rollback') && db['finished'] === undefined && isObject(db['sequelize']),
+  follow(db, begins) {
+    if (!inherits(db, 'getQueryInterface', 'authenticate')) return false;
+    const begin = begins(() => isolationLevelIn([db['options']]));
+    wrap(db, ['transaction'], begin);
+    return true;
+  },
+};

@@ -1,6 +1,6 @@
 // Wraps methods of one object, and leaves its class as it is.
 import { types } from 'node:util';
-import { fieldOf, hasMembers } from './library-objects.js';
+import { fieldOf, hasMembers } from './members.js';
 
 export type Args = readonly unknown[];
 /** Runs in place of a method. `method` calls the original, on the same `self`. */

@@ -1,0 +1,30 @@
+// Reads the objects of an application, which can be mocks, proxies or entities with lazy relations.
+
+export type Members = Readonly<Record<string, unknown>>;
+
+/** Whether a value can have members. An instance of Knex is a function. */
+export const hasMembers = (value: unknown): value is Members => Object(value) === value;
+
+/** A Proxy can fail on any access, as those of nestjs-cls do outside a request. Such a value belongs to no library. */
+export function unlessItThrows<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns a field without calling a getter, such as that of a lazy relation. */
+export function fieldOf(value: object, name: string): unknown {
+  return Object.getOwnPropertyDescriptor(value, name)?.value;
+}
+
+/** Reads the prototype, because a deep mock has every member that it is asked for. */
+export function inherits(value: object, ...names: readonly string[]): boolean {
+  const type = Reflect.getPrototypeOf(value);
+  return type !== null && names.every((name) => name in type);
+}
+
+export function call(value: Members, method: string): unknown {
+  return (value[method] as () => unknown).call(value);
+}
