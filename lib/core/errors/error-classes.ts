@@ -138,21 +138,22 @@ export class LockKeyError extends PlainLockError {
 }
 
 /**
- * A call waited for a key that its own async call chain holds until `wait` expired, or a reentrant call tried to
- * upgrade a shared lock.
+ * A call waited until `wait` expired for a key that its own async call chain holds, or that its caller's transaction
+ * keeps. Or a reentrant call tried to upgrade a shared lock.
  */
 export class LockReentrancyError extends PlainLockError {
   readonly code = LockErrorCode.Reentrancy;
 
-  /** @param shared whether the call chain holds a shared lock and requested an exclusive one */
-  constructor(key: string, shared = false) {
-    super(
-      `"${key}" is already held by this call chain. ` +
-        (shared
-          ? 'A shared lock cannot be upgraded: acquire the exclusive lock in the outer call.'
-          : 'If the holder awaits such calls one at a time, set `reentrant: true` on the inner `@DistributedLock` or `withLock()`, so that it runs under the existing lock.'),
-      key,
-    );
+  /** @param obstacle what has the key: a running call, a shared lock that was to be upgraded, or a transaction */
+  constructor(key: string, obstacle: 'holder' | 'shared' | 'transaction' = 'holder') {
+    const advice = {
+      holder:
+        'If the holder awaits such calls one at a time, set `reentrant: true` on the inner `@DistributedLock` or `withLock()`, so that it runs under the existing lock.',
+      shared: 'A shared lock cannot be upgraded: acquire the exclusive lock in the outer call.',
+      transaction:
+        "The transaction of its caller keeps the key until the commit. A call in another transaction, or with ignoreTransaction, would miss that one's writes, and must wait. Make this call in the caller's transaction, or after it.",
+    };
+    super(`"${key}" is already held by this call chain. ${advice[obstacle]}`, key);
   }
 }
 

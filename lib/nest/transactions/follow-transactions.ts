@@ -40,6 +40,10 @@ function followNestjsCls(host: Members): void {
     const isNew = ['REQUIRED', 'NESTED'].includes(propagation) && call(host, 'isTransactionActive') === false;
     return isNew || propagation === 'REQUIRES_NEW' ? runAsTransaction(method, args) : method(args);
   });
+  // Its code does not see the writes of the transaction around it, and so counts as another one.
+  wrap(host, ['withoutTransaction'], (method, args) =>
+    call(host, 'isTransactionActive') === true ? runAsTransaction(method, args) : method(args),
+  );
 }
 
 /** Without a callback, the application commits by itself, and only `keepLocks()` can keep its locks. */

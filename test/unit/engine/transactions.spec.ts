@@ -239,10 +239,17 @@ describe('a further call for a key that its transaction keeps', () => {
     expect(calls.value?.map(({ from }) => from)).toEqual([10, 10, 20]);
   });
 
-  it('does not wait for its own commit with ignoreTransaction, and does not free the key', async () => {
-    const second = transaction(1_000, () => work(10).then(() => work(10, { ignoreTransaction: true })));
-    expect(await nextHolder()).toBe(1_020);
-    expect(second.value?.from).toBe(10);
+  it.each<[string, () => Promise<unknown>]>([
+    ['with ignoreTransaction', () => work(10, { ignoreTransaction: true })],
+    ['in another transaction', () => keepLocks(() => work(10))],
+  ])('waits for the commit %s, and is told so if its caller awaits it', async (_, call) => {
+    const awaited = transaction(0, () => work(10).then(call));
+    await fleet.clock.advance(5_010);
+    expect(awaited.error).toBeInstanceOf(LockReentrancyError);
+    expect(String(awaited.error)).toContain('The transaction of its caller keeps the key until the commit');
+    const background = transaction(1_000, () => work(10).then(() => fleet.track(call())));
+    await fleet.clock.advance(2_000);
+    expect(background.value?.value).toMatchObject({ from: background.settledAt });
   });
 
   it('does not shorten the lease of an earlier call', async () => {
@@ -302,14 +309,11 @@ describe('a further call for a key that its transaction keeps', () => {
 });
 
 describe('an inner transaction', () => {
-  it('leaves its keys to the outer one, and can use those of the outer one', async () => {
-    const calls = transaction(1_000, async () => {
-      await work(10);
-      return keepLocks(() => Promise.all([work(10), work(10, {}, 'b')]));
-    });
+  it('leaves its keys to the outer one, which can use them', async () => {
+    const calls = transaction(1_000, () => keepLocks(() => work(10)).then(() => work(10)));
     await fleet.clock.advance(10);
-    expect(await nextHolder('b')).toBe(1_020);
-    expect(calls.value?.map(({ from }) => from)).toEqual([10, 10]);
+    expect(await nextHolder()).toBe(1_020);
+    expect(calls.value?.from).toBe(10);
   });
 
   it('waits for the commit of another inner one', async () => {
@@ -338,9 +342,9 @@ describe('an inner transaction', () => {
   it('keeps its keys if it outlives the outer one', async () => {
     transaction(20, async () => {
       await work(0);
-      transaction(500, () => work(10));
+      transaction(500, () => work(10, {}, 'b'));
     });
-    expect(await nextHolder()).toBe(510);
+    expect(await nextHolder('b')).toBe(510);
   });
 });
 

@@ -15,6 +15,7 @@ export interface LockRequest extends KeyOptions {
   readonly ttl: number;
   /** Whether the caller may receive a lease by hand-off, and pass it on. */
   readonly handOff: boolean;
+  readonly ignoreTransaction?: boolean;
   /** Cancels the wait. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -69,7 +70,7 @@ export function limitOf({ mode }: Pick<KeyOptions, 'mode'>): number {
 
 /** Returns the request for one of the keys of a call. */
 export function requestFor(call: LockCall, key: string): LockRequest {
-  const { mode, renew, wait, maxHold, minHold, maxWaiters } = call.options;
+  const { mode, renew, wait, maxHold, minHold, maxWaiters, ignoreTransaction } = call.options;
   const template = typeof call.template === 'object' ? call.template[call.keys.indexOf(key)] : call.template;
   const { signal, endless, handlesContention, shouldRetry, currentWait } = call;
   return {
@@ -82,6 +83,7 @@ export function requestFor(call: LockCall, key: string): LockRequest {
     minHold,
     maxWaiters,
     handOff: true,
+    ignoreTransaction,
     template,
     signal,
     endless,

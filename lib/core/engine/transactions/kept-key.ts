@@ -11,6 +11,7 @@ import type { Waiter } from '../waiting/waiter.js';
 export interface Keeper extends CallerTransaction {
   /** The keys that it must release or pass on when it ends. */
   readonly kept: Set<KeptKey>;
+  readonly isOpen: boolean;
 }
 
 /** The keys that an outermost transaction and its inner ones keep, or wait for. */
@@ -40,6 +41,8 @@ export class KeptKey {
   #hold: Hold | undefined;
   /** The innermost transaction that has used the key. No call outside it may see its writes before it has ended. */
   #keeper: Keeper | undefined;
+  /** The transactions that have worked under the key. Each hides its writes from all others while it is open. */
+  readonly #writers = new Set<Keeper>();
   readonly #waiters = new Map<Waiter, KeyQueue>();
   #minHoldTimer: Timer | undefined;
   #isLossFatal = false;
@@ -61,6 +64,7 @@ export class KeptKey {
   enqueue(waiter: Waiter, queue: KeyQueue): void {
     if (this.#lendTo(waiter, queue)) return;
     this.#waiters.set(waiter, queue);
+    waiter.isBehindOwnCaller = () => this.#isKeptAround(waiter) && !this.#mayBorrow(waiter);
     queue.enqueue(waiter);
     this.#watchMinHold();
   }
@@ -70,12 +74,17 @@ export class KeptKey {
     const earlier = this.#hold;
     this.#earlierLoss = this.fatalLoss;
     this.#isLossFatal ||= onLost === 'throw';
+    this.addWriter(keeper);
     // A call that outlives the callback of an inner transaction must not take the key from it.
     if (!this.#keeper?.isWithin(keeper)) this.#setKeeper(keeper);
     if (earlier?.checkHeld() && earlier.limitEnd >= hold.limitEnd) return;
     this.#hold = hold;
     hold.keep();
     void earlier?.letGo();
+  }
+
+  addWriter(transaction: Keeper): void {
+    this.#writers.add(transaction);
   }
 
   /** Lends the lease to the waiting calls that can have it now, in their order. */
@@ -89,6 +98,7 @@ export class KeptKey {
   }
 
   passTo(keeper: Keeper): void {
+    for (const writer of this.#writers) if (!writer.isOpen) this.#writers.delete(writer);
     this.#setKeeper(keeper);
     this.serve();
   }
@@ -107,8 +117,15 @@ export class KeptKey {
     keeper?.kept.add(this);
   }
 
-  #mayBorrow({ caller }: Waiter): boolean {
+  #isKeptAround({ caller }: Waiter): boolean {
     return this.#keeper !== undefined && caller.transaction?.isWithin(this.#keeper) === true;
+  }
+
+  #mayBorrow(waiter: Waiter): boolean {
+    const seesWritesOf = (writer: Keeper): boolean => !writer.isOpen || writer === waiter.caller.transaction;
+    return (
+      !waiter.request.ignoreTransaction && this.#isKeptAround(waiter) && this.#writers.values().every(seesWritesOf)
+    );
   }
 
   #lendTo(waiter: Waiter, queue: KeyQueue): boolean {

@@ -54,6 +54,8 @@ export interface WaiterQueue {
   refuse(waiter: Waiter, refusal: Refusal): void;
 }
 
+type OwnObstacle = ConstructorParameters<typeof LockReentrancyError>[1];
+
 interface WaiterOptions {
   readonly backend: Backend;
   readonly caller: Caller;
@@ -74,6 +76,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   readonly promise: Promise<Hold>;
   /** Called when its request has to wait, because the key is taken or the store is unreachable, and on a refusal. */
   onBlocked: (() => void) | undefined;
+  /** Returns whether a transaction around the call keeps the key, and cannot lend it. */
+  isBehindOwnCaller: (() => boolean) | undefined;
   hasEnded = false;
 
   readonly #backend: Backend;
@@ -215,6 +219,12 @@ export class Waiter implements Queued<Waiter>, Activity {
     return this.#ancestors.find((hold) => hold.checkHeld());
   }
 
+  #obstacleInOwnChain(): OwnObstacle | undefined {
+    const ancestor = this.#checkAncestors();
+    if (ancestor !== undefined) return limitOf(ancestor.request) > limitOf(this.request) ? 'shared' : 'holder';
+    return this.isBehindOwnCaller?.() ? 'transaction' : undefined;
+  }
+
   get #about() {
     return about(this.#backend, this.request);
   }
@@ -273,9 +283,8 @@ export class Waiter implements Queued<Waiter>, Activity {
       case 'cancelled':
         return refusal.reason;
       case 'contended': {
-        const ancestor = this.#checkAncestors();
-        if (ancestor && !this.request.handlesContention)
-          return new LockReentrancyError(key, limitOf(ancestor.request) > limitOf(this.request));
+        const obstacle = this.#obstacleInOwnChain();
+        if (obstacle && !this.request.handlesContention) return new LockReentrancyError(key, obstacle);
         const { holder, isKept, maxWaiters, retryIn } = refusal;
         this.caller.emit('contended', () => ({
           ...this.#about,

@@ -7,6 +7,7 @@ import {
   shareKey,
   STATE_INVARIANTS,
   uncommittedIn,
+  type CallRecord,
   type History,
   type TransactionRecord,
 } from './invariants.js';
@@ -16,6 +17,7 @@ const REFUSALS: readonly LockErrorCode[] = [
   LockErrorCode.Contended,
   LockErrorCode.Unavailable,
   LockErrorCode.Lost,
+  LockErrorCode.Reentrancy,
   LockErrorCode.Shutdown,
 ];
 
@@ -84,16 +86,25 @@ async function call(context: Context, plan: Call, outer: TransactionRecord | und
   const { history, process, isAlone } = context;
   const { keys, options } = plan;
   const { host, locks } = process;
+  const isLendable = (writer: CallRecord, borrower: TransactionRecord | undefined): boolean => {
+    // In the instant in which a callback returns, its call can still count as a part of that transaction.
+    const own = allAround(writer.outer).filter(({ returnedAt }) => returnedAt === writer.startedAt);
+    const isVisible = (each: TransactionRecord): boolean => each === borrower || each.state === 'ended';
+    return !options.ignoreTransaction && [...own, ...writer.transactions.slice(0, 1)].some(isVisible);
+  };
   const body = async (lock: Lock): Promise<void> => {
     const transactions = runningAround(outer);
     const name = `#${history.calls.length + 1}`;
     const token = lock.fencingToken;
-    const record = { name, process: host.name, options, lock, token, startedAt: host.now(), transactions };
+    const record = { name, process: host.name, options, lock, token, startedAt: host.now(), outer, transactions };
     for (const writer of history.calls.filter((earlier) => shareKey(earlier.lock, lock))) {
       const pending = uncommittedIn(writer);
-      if (pending === undefined || transactions.includes(pending)) continue;
+      if (pending === undefined || (isLendable(writer, transactions[0]) && transactions.includes(pending))) continue;
       // It may have borrowed the key before the callback returned: in the same instant, or before it had its others.
-      const hasBorrowed = allAround(outer).includes(pending) && (keys.length > 1 || pending.returnedAt === host.now());
+      const wasInTime = (each: TransactionRecord): boolean => keys.length > 1 || each.returnedAt === host.now();
+      const hasBorrowed = allAround(outer).some(
+        (each) => wasInTime(each) && isLendable(writer, each) && allAround(each).includes(pending),
+      );
       if (!hasBorrowed) history.earlyStarts.push({ call: record, writer });
     }
     history.calls.push(record);
@@ -107,7 +118,10 @@ async function call(context: Context, plan: Call, outer: TransactionRecord | und
     if (!isLockError(error) || !REFUSALS.includes(error.code)) throw error;
     if (error.code === LockErrorCode.Shutdown && process.shutdownAt === Infinity) throw error;
     host.log(String(error));
-    if (isAlone && options.wait === undefined) history.needlessRefusals.push(String(error));
+    const isBehindCaller = (writer: CallRecord): boolean =>
+      shareKey(writer.lock, { keys }) && uncommittedIn(writer) !== undefined && !isLendable(writer, outer);
+    if (isAlone && options.wait === undefined && !history.calls.some(isBehindCaller))
+      history.needlessRefusals.push(String(error));
   }
 }
 

@@ -18,6 +18,8 @@ export interface CallRecord {
   readonly lock: Lock;
   readonly token: bigint;
   readonly startedAt: number;
+  /** The transaction whose code has made the call. */
+  readonly outer: TransactionRecord | undefined;
   /** The transactions whose callbacks it has started in, innermost first. */
   readonly transactions: readonly TransactionRecord[];
 }
