@@ -113,14 +113,19 @@ export class LockLostError extends PlainLockError {
   readonly code = LockErrorCode.Lost;
   /** The callback's return value, if `onLost: 'throw'` replaced it with this error. */
   declare readonly result: unknown;
+  /** Whether the error has kept a transaction from committing. */
+  readonly rolledBack: boolean;
 
   constructor(
     key: string,
     readonly reason: string,
     cause?: unknown,
     result?: unknown,
+    rolledBack = false,
   ) {
-    super(`The lock on "${key}" is no longer held: ${reason}`, key, cause);
+    const effect = rolledBack ? ". Its transaction is not committed. To commit regardless, set onLost: 'report'." : '';
+    super(`The lock on "${key}" is no longer held: ${reason}${effect}`, key, cause);
+    this.rolledBack = rolledBack;
     // Not enumerable, so that logging the error does not leak business data.
     Object.defineProperty(this, 'result', { value: result, enumerable: false });
   }

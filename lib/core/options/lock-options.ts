@@ -165,13 +165,15 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
   /** The action to take when the key does not become free within `wait`. Default `throw`. */
   readonly onContended?: OnContended;
   /**
-   * The effect of a lost lock on the call. In both cases `lock.signal` aborts and the loss is reported. Default
-   * `report`.
+   * The effect of a lost lock on the call. `lock.signal` always aborts, and the loss is reported. Default `rollback`.
    *
-   * - `report`: the callback's result is returned unchanged.
-   * - `throw`: a call whose callback succeeded fails with `LockLostError`, which carries the `result`.
+   * - `rollback`: a transaction that keeps the lock, or runs under it, fails with `LockLostError` instead of
+   *   committing, unless `maxHold` has ended the lock. Otherwise, the callback's result is returned unchanged.
+   * - `report`: such a transaction commits too.
+   * - `throw`: like `rollback`, also after `maxHold`. In addition, a call whose callback succeeded fails with
+   *   `LockLostError`, which carries the `result`.
    */
-  readonly onLost?: 'report' | 'throw';
+  readonly onLost?: 'rollback' | 'report' | 'throw';
   /**
    * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
    * other call. If the outer call still holds the key after `wait`, `onContended` applies, where `throw` raises
@@ -209,7 +211,7 @@ export interface ResolvedLockOptions {
   readonly template: string | readonly string[] | undefined;
   readonly signal: AbortSignal | undefined;
   readonly onContended: OnContended;
-  readonly onLost: 'report' | 'throw';
+  readonly onLost: NonNullable<LockOptions['onLost']>;
   readonly reentrant: boolean;
   readonly ignoreTransaction: boolean;
   readonly enabled: boolean;
@@ -232,7 +234,7 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   template: undefined,
   signal: undefined,
   onContended: 'throw',
-  onLost: 'report',
+  onLost: 'rollback',
   reentrant: false,
   ignoreTransaction: false,
   enabled: true,
@@ -266,7 +268,7 @@ const LOCK_RULES = {
     "'throw', 'skip' or a function",
     (value) => value === 'throw' || value === 'skip' || typeof value === 'function',
   ),
-  onLost: rules.oneOf('report', 'throw'),
+  onLost: rules.oneOf('rollback', 'report', 'throw'),
   reentrant: rules.bool,
   ignoreTransaction: rules.bool,
   enabled: rules.bool,

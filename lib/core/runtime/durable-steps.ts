@@ -28,7 +28,7 @@ export class DurableSteps<T> {
     const options = {
       ...lockOptions(progress.job),
       onContended: 'skip',
-      onLost: 'report',
+      onLost: progress.context.runtime.defaults.onLost === 'report' ? 'report' : 'rollback',
       ignoreTransaction: true,
     } as const;
     return new Promise<boolean | undefined>((resolve, reject) => {

@@ -62,6 +62,7 @@ export async function keepLocks<T>(transact: () => T | PromiseLike<T>, options: 
   const { isolationLevel } = readOptions(shape, RULES, options);
   return (await Transaction.run((transaction) => {
     transaction.isolationLevel = isolationLevel;
+    transaction.commitsInCallback = true;
     return transaction.runCallback(transact);
   })) as T;
 }

@@ -88,8 +88,8 @@ export async function execute(body: () => unknown, probe?: BodyProbe): Promise<E
     return { state: isSkipped() ? 'skipped' : 'completed', outcome: { result } };
   } catch (error) {
     if (isSkipped()) return { state: 'skipped', outcome: { error } };
-    // A lost lock leaves the effect in place. Another late error, such as a failed commit, does not.
-    const completed = progress.completed && isLockError(error, LockErrorCode.Lost);
+    // A lost lock leaves the effect in place. A rollback or a failed commit does not.
+    const completed = progress.completed && isLockError(error, LockErrorCode.Lost) && !error.rolledBack;
     return { state: completed ? 'completed' : 'failed', outcome: { error } };
   }
 }

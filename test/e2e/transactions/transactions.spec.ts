@@ -107,6 +107,33 @@ describe('the transactions of a library', () => {
   });
 });
 
+describe('a rollback for a lost lock', () => {
+  it('leaves no record, although the method has completed', async () => {
+    const db = dummyKysely();
+    const transactional: MethodDecorator = (_, __, descriptor: PropertyDescriptor) => {
+      const method = descriptor.value as (id: string) => Promise<unknown>;
+      descriptor.value = function (id: string) {
+        return db.transaction().execute(() => method.call(this, id));
+      };
+    };
+    let runs = 0;
+    @Injectable()
+    class Payments {
+      @Idempotent('book:<0>')
+      @transactional
+      @DistributedLock('a')
+      async book(_id: string): Promise<number> {
+        if ((runs += 1) === 1) await app.get(LockService).forceRelease('a');
+        return runs;
+      }
+    }
+    const imports = [lockModule(), IdempotencyModule.forRoot({ records: memoryRecords() })];
+    const app = await (await compile({ imports, providers: [Payments, { provide: 'db', useValue: db }] })).init();
+    await expect(app.get(Payments).book('7')).rejects.toMatchObject({ code: 'LOCK_LOST', rolledBack: true });
+    expect(await app.get(Payments).book('7')).toBe(2);
+  });
+});
+
 describe('an object that only resembles a library', () => {
   it('is neither changed nor refused if it is a mock', async () => {
     const transaction = jest.fn((callback: (tx: object) => unknown) => callback({}));

@@ -157,6 +157,54 @@ describe('a lock in a transaction', () => {
   });
 });
 
+describe('a lost lock', () => {
+  const inCallback = (callback: () => unknown) => Transaction.run((followed) => followed.runCallback(callback));
+  const lose = () => locks.forceRelease('a');
+  const outcomeOf = async (call: () => unknown) => {
+    const outcome = fleet.track(Promise.resolve(call()));
+    await fleet.clock.advance(1_000);
+    return outcome.error ?? 'committed';
+  };
+  const ROLLED_BACK = expect.objectContaining({ code: 'LOCK_LOST', rolledBack: true });
+
+  describe.each<[string, (options: LockOptions, step: () => Promise<unknown>) => unknown]>([
+    ['keeps it', (options, step) => inCallback(() => work(0, options).then(step))],
+    ['runs under it', (options, step) => locks.withLock('a', options, () => inCallback(step))],
+  ])('of a transaction that %s', (_, transact) => {
+    it.each<[LockOptions, unknown]>([
+      [{}, ROLLED_BACK],
+      [{ maxHold: '1h' }, ROLLED_BACK],
+      [{ onLost: 'throw' }, ROLLED_BACK],
+      [{ onLost: 'report' }, 'committed'],
+    ])('with %j', async (options, expected) => {
+      expect(await outcomeOf(() => transact(options, lose))).toEqual(expected);
+      expect(await isHeld()).toBe(false);
+    });
+
+    it.each<[LockOptions, unknown]>([
+      [{ maxHold: '100ms' }, 'committed'],
+      [{ maxHold: '100ms', onLost: 'throw' }, ROLLED_BACK],
+      [{ ttl: '100ms', renew: false }, ROLLED_BACK],
+    ])('after the limit of %j', async (options, expected) => {
+      expect(await outcomeOf(() => transact(options, () => fleet.sleep(200)))).toEqual(expected);
+    });
+  });
+
+  it('fails a synchronous transaction', async () => {
+    const call = () => locks.withLock('a', () => lose().then(() => inCallback(() => 'result')));
+    expect(await outcomeOf(call)).toEqual(ROLLED_BACK);
+  });
+
+  it('does not fail a transaction under a new lock on its key', async () => {
+    const again = () => locks.withLock('a', () => inCallback(async () => undefined));
+    expect(await outcomeOf(() => locks.withLock('a', () => lose().then(again)))).toBe('committed');
+  });
+
+  it('does not fail keepLocks(), which has committed by then', async () => {
+    expect(await outcomeOf(() => keepLocks(() => work(0).then(lose)))).toBe('committed');
+  });
+});
+
 describe('a further call for a key that its transaction keeps', () => {
   it('runs at once, ahead of other waiters, with the same token and no request', async () => {
     const acquire = jest.spyOn(fleet.store, 'acquire');

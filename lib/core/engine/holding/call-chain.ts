@@ -1,11 +1,15 @@
 import { AsyncContext } from '../../../utils/async-context.js';
+import type { LockLostError } from '../../errors/index.js';
 import { canonicalKey } from '../../keys/index.js';
 import type { Backend } from '../backend/backend.js';
+import type { LockCall } from '../calls/lock-request.js';
 import type { HoldSet } from './hold-set.js';
 import type { Hold } from './hold.js';
 import { LockHandle, type Lock, type LockBody } from './lock.js';
 
 interface Entry {
+  readonly chain: CallChain;
+  readonly onLost: LockCall['options']['onLost'];
   readonly holds: HoldSet;
   readonly lock: Lock;
 }
@@ -15,6 +19,9 @@ interface Link {
   entry: Entry | undefined;
   outer: Link | undefined;
 }
+
+/** Shared by all engines, because a transaction belongs to none. */
+const links = new AsyncContext<Link>();
 
 /** A callback's position in the call chain. */
 interface ChainScope {
@@ -29,14 +36,12 @@ interface ChainScope {
  * detect the loss.
  */
 export class CallChain {
-  readonly #links = new AsyncContext<Link>();
-
-  open(holds: HoldSet): ChainScope {
+  open(holds: HoldSet, onLost: Entry['onLost']): ChainScope {
     const lock = new LockHandle(holds);
-    const link: Link = { entry: { holds, lock }, outer: skipEnded(this.#links.get()) };
+    const link: Link = { entry: { chain: this, onLost, holds, lock }, outer: skipEnded(links.get()) };
     return {
       // A Prisma or Knex query only starts when its `then()` is called, which must happen in this context.
-      run: (body) => this.#links.run(link, () => Promise.resolve(body(lock))),
+      run: (body) => links.run(link, () => Promise.resolve(body(lock))),
       end: () => {
         link.entry = undefined;
         link.outer = skipEnded(link.outer);
@@ -63,15 +68,33 @@ export class CallChain {
     return this.#entries().some(({ holds }) => holds.lostError === undefined);
   }
 
-  /** Returns the locks that have not been released, innermost first. */
   #entries(): Entry[] {
-    const entries: Entry[] = [];
-    for (let link = this.#links.get(); link !== undefined; link = link.outer) {
-      const { entry } = link;
-      if (entry !== undefined && !entry.holds.isReleased) entries.push(entry);
-    }
-    return entries;
+    return allEntries().filter(({ chain }) => chain === this);
   }
+}
+
+/** Returns the loss of a lock around the running code that forbids a commit. A key that was locked again is not lost. */
+export function lossInCallChain(): LockLostError | undefined {
+  const inner: Hold[] = [];
+  for (const { holds, onLost } of allEntries()) {
+    for (const hold of holds.holds) {
+      const loss = hold.lossBeforeCommit(onLost);
+      if (loss && !inner.some((each) => each !== hold && each.backend === hold.backend && each.key === hold.key))
+        return loss;
+      inner.push(hold);
+    }
+  }
+  return undefined;
+}
+
+/** Returns the locks that have not been released, innermost first. */
+function allEntries(): Entry[] {
+  const entries: Entry[] = [];
+  for (let link = links.get(); link !== undefined; link = link.outer) {
+    const { entry } = link;
+    if (entry !== undefined && !entry.holds.isReleased) entries.push(entry);
+  }
+  return entries;
 }
 
 function skipEnded(first: Link | undefined): Link | undefined {

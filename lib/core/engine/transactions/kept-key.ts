@@ -2,10 +2,12 @@ import type { Clock, Timer } from '../../contract/index.js';
 import type { LockLostError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import type { CallerTransaction } from '../calls/caller.js';
-import { limitOf } from '../calls/lock-request.js';
+import { limitOf, type LockCall } from '../calls/lock-request.js';
 import type { Hold } from '../holding/hold.js';
 import type { KeyQueue } from '../waiting/key-queue.js';
 import type { Waiter } from '../waiting/waiter.js';
+
+type OnLost = LockCall['options']['onLost'];
 
 /** A transaction, as its keys see it. */
 export interface Keeper extends CallerTransaction {
@@ -45,7 +47,8 @@ export class KeptKey {
   readonly #writers = new Set<Keeper>();
   readonly #waiters = new Map<Waiter, KeyQueue>();
   #minHoldTimer: Timer | undefined;
-  #isLossFatal = false;
+  /** The strictest `onLost` of its calls. */
+  #onLost: OnLost = 'report';
   #earlierLoss: LockLostError | undefined;
 
   constructor(
@@ -54,10 +57,14 @@ export class KeptKey {
     private readonly onIdle: () => void,
   ) {}
 
-  /** The error of a lock that was lost although one of its calls has `onLost: 'throw'`. */
+  /** The loss of a lock that forbids the commit. */
+  get loss(): LockLostError | undefined {
+    return this.#earlierLoss ?? this.#hold?.lossBeforeCommit(this.#onLost);
+  }
+
+  /** The loss of a lock that fails the call even after the commit. */
   get fatalLoss(): LockLostError | undefined {
-    const loss = this.#isLossFatal && this.#hold?.checkHeld() === false ? this.#hold.lostError : undefined;
-    return this.#earlierLoss ?? loss;
+    return this.#onLost === 'throw' ? this.loss : undefined;
   }
 
   /** Serves a new call at once, or else puts it into the key's queue. */
@@ -70,10 +77,10 @@ export class KeptKey {
   }
 
   /** Keeps the key for an exclusive call that starts. Of two holds, it keeps the one whose limits end later. */
-  keep(hold: Hold, keeper: Keeper, onLost: 'report' | 'throw'): void {
+  keep(hold: Hold, keeper: Keeper, onLost: OnLost): void {
     const earlier = this.#hold;
-    this.#earlierLoss = this.fatalLoss;
-    this.#isLossFatal ||= onLost === 'throw';
+    this.#earlierLoss = this.loss;
+    if (this.#onLost === 'report' || onLost === 'throw') this.#onLost = onLost;
     this.addWriter(keeper);
     // A call that outlives the callback of an inner transaction must not take the key from it.
     if (!this.#keeper?.isWithin(keeper)) this.#setKeeper(keeper);

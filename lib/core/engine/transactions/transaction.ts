@@ -5,6 +5,7 @@ import type { Clock } from '../../contract/index.js';
 import { LockLostError } from '../../errors/index.js';
 import type { CallerTransaction } from '../calls/caller.js';
 import { limitOf, type LockCall } from '../calls/lock-request.js';
+import { lossInCallChain } from '../holding/call-chain.js';
 import type { Hold } from '../holding/hold.js';
 import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 
@@ -63,6 +64,8 @@ export class Transaction implements Keeper {
   readonly kept = new Set<KeptKey>();
   /** The level that the application has declared. */
   isolationLevel: string | undefined;
+  /** Whether an error at the end of its callback comes too late for a rollback. */
+  commitsInCallback = false;
 
   /**
    * Runs a transaction, and releases its locks before the caller continues.
@@ -81,21 +84,28 @@ export class Transaction implements Keeper {
     return isThenable(outcome) ? transaction.#endAfter(outcome) : outcome;
   }
 
-  /** Runs the application's callback. With `onLost: 'throw'`, a lost lock fails it, so that the library rolls back. */
+  /** Runs the application's callback. A lost lock fails it, so that the library rolls back. */
   runCallback(callback: () => unknown): unknown {
     // nestjs-cls calls its callback within the transaction that its adapter has begun.
     const inner = TransactionScope.current()?.transaction;
     const scope = new TransactionScope(inner?.isWithin(this) ? inner : this, 'callback');
+    const unlessLost = (result: unknown): unknown => {
+      const refusal = this.commitsInCallback ? this.#lossAfterCommit(result) : scope.transaction.refusalOfCommit();
+      if (refusal !== undefined) throw refusal;
+      return result;
+    };
     const outcome = scope.run(callback);
     // A callback of Knex that returns no promise goes on until it commits by itself.
-    if (!isThenable(outcome)) return outcome;
+    if (!isThenable(outcome)) return unlessLost(outcome);
     return Promise.resolve(outcome)
       .finally(() => (scope.hasEnded = true))
-      .then((result) => {
-        for (const { fatalLoss: lost } of scope.transaction.kept)
-          if (lost !== undefined) throw new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
-        return result;
-      });
+      .then(unlessLost);
+  }
+
+  /** Returns the error for a commit under a lost lock, which this transaction keeps or the running code is under. */
+  refusalOfCommit(): LockLostError | undefined {
+    const lost = this.kept.values().find(({ loss }) => loss)?.loss ?? lossInCallChain();
+    return lost && new LockLostError(lost.key ?? '', lost.reason, lost.cause, undefined, true);
   }
 
   /** Keeps the keys of a call that starts. A permit or a reader's lock would block the transaction's later calls. */
@@ -106,6 +116,11 @@ export class Transaction implements Keeper {
 
   isWithin(other: CallerTransaction): boolean {
     return this === other || (this.outer?.active?.transaction.isWithin(other) ?? false);
+  }
+
+  #lossAfterCommit(result: unknown): LockLostError | undefined {
+    const lost = this.kept.values().find(({ fatalLoss }) => fatalLoss)?.fatalLoss;
+    return lost && new LockLostError(lost.key ?? '', lost.reason, lost.cause, result);
   }
 
   async #endAfter(outcome: PromiseLike<unknown>): Promise<unknown> {
