@@ -4,7 +4,7 @@ import type { Lock, LockBody } from './core/engine/holding/lock.js';
 import type { LockEventListener, LockEventName } from './core/engine/reporting/lock-events.js';
 import { LockContendedError } from './core/errors/index.js';
 import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
-import { checkKey } from './core/keys/index.js';
+import { checkKey, checkKeys } from './core/keys/index.js';
 import {
   ACQUIRE_OPTION_NAMES,
   optionsAndBody,
@@ -16,8 +16,8 @@ import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { currentTick, type CurrentTick } from './core/runtime/job-run.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
+import { admitLock } from './nest/admit-lock.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
-import { checkLock } from './nest/transactions/unsafe-calls.js';
 import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
@@ -120,8 +120,10 @@ export class LockService {
     return attempt(() => {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
       const callSite = 'withLock()';
-      const lock = () => this.runtime.withLock(keys, given, refusingStreams(run, callSite));
-      return checkLock(this.runtime, { keys, options: given, callSite })?.then(lock) ?? lock();
+      const use = { keys: checkKeys(keys, callSite), options: given, callSite };
+      return admitLock(this.runtime, use, (controls) =>
+        this.runtime.withLock(use.keys, given, refusingStreams(run, callSite), controls),
+      );
     });
   }
 
@@ -256,7 +258,9 @@ function acquire(
 ): Promise<Lock> {
   const checked = checkKey(key, callSite, SEVERAL_KEYS);
   const resolved = runtime.resolve(options, callSite, ACQUIRE_OPTION_NAMES);
-  const call = { ...runtime.manualCall(checked, resolved, callSite), handlesContention: callSite === 'tryAcquire()' };
-  const lock = () => runtime.engine.acquireHandle(call);
-  return checkLock(runtime, { keys: key, options: { ...options, reentrant: false }, callSite })?.then(lock) ?? lock();
+  const handlesContention = callSite === 'tryAcquire()';
+  const use = { keys: [checked], options: { ...options, reentrant: false, onContended: 'throw' }, callSite } as const;
+  return admitLock(runtime, use, (controls) =>
+    runtime.engine.acquireHandle({ ...runtime.manualCall(checked, resolved, callSite, controls), handlesContention }),
+  );
 }

@@ -4,7 +4,6 @@ import { lastValueFrom, tap } from 'rxjs';
 import { property } from '../core/keys/parameters.js';
 import { optionError } from '../core/options/index.js';
 import type { BodyProbe } from '../nest/decorators/body-probe.js';
-import { EVENT_WAIT_MS, eventKindOf, isHolding } from '../nest/decorators/event-wait.js';
 import { CurrentRequest, RequestAbandoned } from '../nest/interceptors/current-request.js';
 import { warnIfHung } from '../nest/interceptors/hung-holder.js';
 import { LockScope } from '../nest/interceptors/lock-scope.js';
@@ -12,7 +11,7 @@ import { sendsEveryValue } from '../nest/interceptors/transports.js';
 import { declaringPrototype } from '../nest/lock-metadata.js';
 import { isObservableInstance, type Method } from '../nest/method-decorator.js';
 import { isEventHandler, isFieldResolver, transportsOf } from '../nest/nest-internals.js';
-import { injectedRef, LOCK_RUNTIME, type LockRuntimeRef } from '../nest/runtime-ref.js';
+import { injectedRef } from '../nest/runtime-ref.js';
 import type { HttpResponse } from './http/http-internals.js';
 import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-handler.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
@@ -121,7 +120,6 @@ export function wrap(
       options,
       callSite,
       args,
-      minDefaultWait: minDefaultWaitOf(this as object, idempotent),
       hasClientLeft: current && isAwaitedOverHttp(current) ? () => current.hasLostCaller : undefined,
       execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
       // Last, because V8 is much slower at adding properties after a spread.
@@ -146,16 +144,6 @@ function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirect
     callSite,
     "the field resolver has no interceptors, so its caller and its arguments cannot be compared. Set fieldResolverEnhancers: ['interceptors'] in GraphQLModule",
   );
-}
-
-/**
- * Lets an event outlast an outage, or a first call that waits for its lock and then fails. A holder of that lock must
- * not wait for so long, because the first call waits for it in turn.
- */
-function minDefaultWaitOf(self: object, { name, id }: IdempotentMethod): number {
-  const kind = eventKindOf(self, name, id);
-  const locks = Reflect.get(self, LOCK_RUNTIME.property) as LockRuntimeRef | undefined;
-  return kind === 'detached' || (kind === 'awaitable' && !isHolding(locks?.current)) ? EVENT_WAIT_MS : 0;
 }
 
 /** A request that has finished is only the lingering async context of other work, such as a consumer. */

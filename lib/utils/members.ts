@@ -25,6 +25,6 @@ export function inherits(value: object, ...names: readonly string[]): boolean {
   return type !== null && names.every((name) => name in type);
 }
 
-export function call(value: Members, method: string): unknown {
-  return (value[method] as () => unknown).call(value);
+export function call(value: Members, method: string, ...args: unknown[]): unknown {
+  return Reflect.apply(value[method] as () => unknown, value, args);
 }

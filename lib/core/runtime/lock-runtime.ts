@@ -29,8 +29,13 @@ export type LockDefaults = ResolvedLockOptions & {
  */
 export const takeover = new AsyncContext<true>();
 
-/** The controls of a call that only decorators and jobs use. */
-type CallControls = Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry' | 'currentWait'>;
+/** The default wait of an event. It is finite, so that a key that is always overloaded fails visibly. */
+export const EVENT_WAIT_MS = 5 * 60_000;
+
+/** The controls of a call that are no options. With `currentWait`, the call has the wait of an event. */
+export type LockControls = Pick<LockCall, 'currentWait'>;
+
+type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;
 
 /**
  * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
@@ -68,10 +73,11 @@ export class LockRuntime {
     const options = this.resolve(givenOptions, callSite);
     const backend = this.backendFor(options, callSite);
     const extendsWait = takeover.get() && givenOptions?.wait === undefined && !this.defaults.isWaitSet;
+    const wait = currentWait ? EVENT_WAIT_MS : options.wait + (extendsWait ? backend.ttlOf(options) : 0);
     const call: BodyCall<T> = {
       backend,
       keys,
-      options: extendsWait ? { ...options, wait: options.wait + backend.ttlOf(options) } : options,
+      options: wait === options.wait ? options : { ...options, wait },
       template: checkTemplates(options.template, keys, callSite),
       signal: signal ?? options.signal,
       endless,
@@ -85,11 +91,12 @@ export class LockRuntime {
   }
 
   /** Builds the call for a lock that is released manually. Such a lock is never reentrant. */
-  manualCall(key: string, options: ResolvedLockOptions, callSite: string): LockCall {
+  manualCall(key: string, options: ResolvedLockOptions, callSite: string, controls: LockControls = {}): LockCall {
     return {
+      ...controls,
       backend: this.backendFor(options, callSite),
       keys: [canonicalKey(key)],
-      options: options.reentrant ? { ...options, reentrant: false } : options,
+      options: { ...options, reentrant: false, wait: controls.currentWait ? EVENT_WAIT_MS : options.wait },
       template: checkTemplates(options.template, [key], callSite),
       signal: options.signal,
     };

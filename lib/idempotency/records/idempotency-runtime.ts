@@ -22,11 +22,13 @@ import {
 } from '../../core/errors/index.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
-import { takeover } from '../../core/runtime/lock-runtime.js';
+import { EVENT_WAIT_MS, takeover } from '../../core/runtime/lock-runtime.js';
 import { logListenerErrors, publishEvents, startupLog } from '../../nest/event-reporting.js';
 import { RequestAbandoned } from '../../nest/interceptors/current-request.js';
 import type { Deliver } from '../../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../../nest/runtime-ref.js';
+import { afterSenders, hasSender } from '../../nest/events/current-event.js';
+import { mayWaitLong } from '../../nest/events/event-wait.js';
 import { checkRecord } from '../../nest/transactions/unsafe-calls.js';
 import { attempt } from '../../utils/attempt.js';
 import { onAbort } from '../../utils/cancellation.js';
@@ -102,6 +104,8 @@ export class IdempotencyRuntime {
   private readonly queues = new Map<string, CallQueue>();
   private readonly running = new RunningCalls();
   private readonly leases = new Set<RecordLease>();
+  /** The calls that wait for the sender of their event. */
+  private readonly deferred = new Set<Activity>();
   private gracePeriod: GracePeriod | undefined;
   private starting: Promise<void> | undefined;
   private readonly closing = new AbortController();
@@ -132,7 +136,13 @@ export class IdempotencyRuntime {
    *   does whose commit fails
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
-    const check = deliver || this.ignoresTransaction(call.options) ? undefined : checkRecord(call.callSite, call.args);
+    const { options, callSite } = call;
+    const isChecked = !deliver && !this.ignoresTransaction(options);
+    if (hasSender() && !this.ignoresTransaction(options)) {
+      const deferred = { callSite, signal: options.signal, clock: this.settings.clock, activities: this.deferred };
+      return afterSenders(deferred, () => this.run(call, deliver));
+    }
+    const check = isChecked ? checkRecord(callSite, call.args) : undefined;
     if (check !== undefined) await check;
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return this.replay(call, found);
@@ -192,7 +202,8 @@ export class IdempotencyRuntime {
   async acquire(call: IdempotentCall): Promise<Acquisition | StoredOutcome> {
     const given = readCallOptions(this.settings, call.options, call.callSite);
     const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
-    const settings = withStoreDefaults(given, backend.store, call.minDefaultWait);
+    // An event must outlast an outage, or a first call that waits for its lock and then fails.
+    const settings = withStoreDefaults(given, backend.store, mayWaitLong() ? EVENT_WAIT_MS : 0);
     const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
     const recordKey = this.recordKeyOf(call.operation, key);
     const formerKey = sentKey === key ? undefined : this.recordKeyOf(call.operation, sentKey);
@@ -352,7 +363,7 @@ export class IdempotencyRuntime {
   }
 
   private waiters(): Activity[] {
-    return [...this.queues.values()].flatMap((queue) => queue.waiters);
+    return [...this.deferred, ...this.queues.values().flatMap((queue) => queue.waiters)];
   }
 
   private cleanableOf(records: RecordBackend): Cleanable {

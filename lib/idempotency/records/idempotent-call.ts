@@ -9,8 +9,6 @@ export interface IdempotentCall extends CallIdentity {
   readonly callSite: string;
   /** The arguments of a decorated method. */
   readonly args?: readonly unknown[];
-  /** The least that `wait` is by default, in ms. */
-  readonly minDefaultWait?: number;
   /** Ends the wait of a handler. A manual call has the option `signal` instead. */
   readonly cancellation?: Cancellation | undefined;
   readonly hasClientLeft?: Call['hasClientLeft'];

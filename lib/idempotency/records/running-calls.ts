@@ -10,7 +10,7 @@ interface RunningCall {
 
 /** Tracks the idempotent calls that have led to the current code. */
 export class RunningCalls {
-  readonly #enclosing = new AsyncContext<readonly RunningCall[]>();
+  readonly #enclosing = new AsyncContext<readonly RunningCall[]>('call');
 
   async run<T>(id: string, callback: () => Promise<T>): Promise<T> {
     const call = { id, hasEnded: false };

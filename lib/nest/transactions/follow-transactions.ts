@@ -1,27 +1,18 @@
 // No library reports the end of the transaction that the current async context is in. So the public methods that begin
 // one are wrapped, on the application's own instance.
-import type { DiscoveryService } from '@nestjs/core';
-import { Transaction } from '../../core/engine/transactions/transaction.js';
+import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { isolationLevelIn } from '../../sql-access/libraries/common/transactions.js';
 import { call, fieldOf, hasMembers, inherits, unlessItThrows, type Members } from '../../utils/members.js';
 import { withCallback, wrap, type Args, type Around } from '../../utils/method-wrappers.js';
 import { isThenable } from '../../utils/thenable.js';
+import { replacingExit, runWithOwnExit, type Exit } from '../events/current-event.js';
 import { expectBegin } from './isolation.js';
 import { isOpenTransaction, LIBRARIES } from './libraries.js';
 
-/** Follows the transactions of each library that is a provider, or a field of one, as soon as Nest has created it. */
-export function followProviders(discovery: DiscoveryService): void {
-  for (const provider of [...discovery.getProviders(), ...discovery.getControllers()]) {
-    const followProvider = (): void => unlessItThrows(() => followWithFields(provider.instance));
-    followProvider();
-    // No lifecycle hook runs in a testing module that is only compiled.
-    void provider.settlementSignal?.asPromise().then(followProvider);
-  }
-}
-
-function followWithFields(instance: unknown): void {
-  if (!hasMembers(instance) || follow(instance) || Symbol.iterator in instance) return;
+/** Follows the transactions of a provider, or of its fields, if they belong to a known library. */
+export function followTransactions(instance: Members): void {
+  if (follow(instance) || Symbol.iterator in instance) return;
   for (const field of Object.keys(instance).map((name) => fieldOf(instance, name)))
     if (hasMembers(field)) unlessItThrows(() => follow(field));
 }
@@ -33,16 +24,23 @@ function follow(db: Members): boolean {
   return isCls || LIBRARIES.some((library) => library.follow?.(db, begins));
 }
 
-/** Covers the adapters of nestjs-cls for other libraries. */
+/** Covers the adapters of nestjs-cls for other libraries. Each nested call has a copy of the host's transaction. */
 function followNestjsCls(host: Members): void {
+  const isActive = (): boolean => call(host, 'isTransactionActive') === true;
+  const exit: Exit = (start) => call(host, 'withoutTransaction', start);
   wrap(host, ['withTransaction'], (method, args) => {
     const propagation = typeof args[0] === 'string' ? args[0] : 'REQUIRED';
-    const isNew = ['REQUIRED', 'NESTED'].includes(propagation) && call(host, 'isTransactionActive') === false;
-    return isNew || propagation === 'REQUIRES_NEW' ? runAsTransaction(method, args) : method(args);
+    const needsOne = ['REQUIRED', 'NESTED'].includes(propagation);
+    if (propagation === 'REQUIRES_NEW' || (needsOne && !isActive()))
+      return runWithOwnExit(host, exit, () => runAsTransaction(method, args));
+    if (!needsOne && propagation !== 'MANDATORY') return method(args);
+    // A listener has asked for a transaction, and gets its sender's. A call that outlasts that needs a new one.
+    const again: Exit = (start) => call(host, 'withTransaction', 'REQUIRES_NEW', args.find(isObject) ?? {}, start);
+    return replacingExit(host, again, () => method(args));
   });
   // Its code does not see the writes of the transaction around it, and so counts as another one.
   wrap(host, ['withoutTransaction'], (method, args) =>
-    call(host, 'isTransactionActive') === true ? runAsTransaction(method, args) : method(args),
+    isActive() && TransactionScope.current() ? runAsTransaction(method, args) : method(args),
   );
 }
 

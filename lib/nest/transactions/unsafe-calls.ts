@@ -31,10 +31,12 @@ const RECORD_IN_TRANSACTION =
   'inside the call, or use onceInTransaction(), which starts without records. If a rollback does not undo the work, ' +
   'as with a charge or an e-mail, set ignoreTransaction: true';
 
-interface LockUse {
-  readonly keys: string | readonly string[];
+export interface LockUse {
+  readonly keys: readonly string[];
   readonly options: LockOptions | undefined;
   readonly callSite: string;
+  /** Cancels the wait of a locked method. */
+  readonly signal?: AbortSignal | undefined;
   /** The arguments of a locked method. */
   readonly args?: readonly unknown[];
   /** Set for the lock of a handler, which outlasts its interceptors, and so a transaction that they commit. */
@@ -50,7 +52,7 @@ export function checkLock(runtime: LockRuntime, use: LockUse): Promise<void> | u
   if (!isFollowed && intercepted === undefined && passed.length === 0) return undefined;
   const options = runtime.resolve(use.options, callSite);
   if (!options.enabled || options.ignoreTransaction || limitOf(options) > 1) return undefined;
-  if (options.reentrant && [keys].flat().every((key) => runtime.engine.chain.current(key))) return undefined;
+  if (options.reentrant && keys.every((key) => runtime.engine.chain.current(key))) return undefined;
   if (!isFollowed && handler === undefined) return refuseIf(firstOpen(passed), callSite, UNFOLLOWED);
   return refuseIf(
     isInRepeatableRead(async () => intercepted ?? (await firstOpen(passed))),

@@ -1,6 +1,6 @@
 // Nobody sends an event again, so its handler has a longer default wait than a call whose caller receives the error.
 import { describe, expect, it, jest } from '@jest/globals';
-import { Controller, Injectable, Post, Scope, UseInterceptors, type Type } from '@nestjs/common';
+import { Controller, Inject, Injectable, Post, Scope, UseInterceptors, type Type } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import { CqrsModule, EventBus, EventsHandler } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
@@ -60,6 +60,19 @@ function handler(...decorators: MethodDecorator[]): Type<{ handle(): Promise<voi
 function decorated<T extends Type>(decorator: ClassDecorator, type: T): T {
   decorator(type);
   return type;
+}
+
+/** Creates a class whose `handle()` takes no lock, but calls code that does. */
+function caller(decorator: MethodDecorator[], call: (locks: LockService) => Promise<unknown>): Type {
+  class Caller {
+    @Inject(LockService) readonly locks!: LockService;
+    @stack(...decorator)
+    async handle(): Promise<void> {
+      await elapse(1);
+      await call(this.locks);
+    }
+  }
+  return Caller;
 }
 
 const lock = (options = {}): MethodDecorator => DistributedLock('k', options);
@@ -160,6 +173,23 @@ describe('a burst of events on one key', () => {
     for (let i = 0; i < 8; i += 1) publish();
     await elapse(MINUTE);
     expect(gauge).toMatchObject({ runs: 8, most: 1 });
+  });
+
+  describe.each<[string, (locks: LockService) => Promise<unknown>]>([
+    ['withLock()', (locks) => locks.withLock('k', () => gauge.run(2_000))],
+    ['acquire()', (locks) => locks.acquire('k').then((held) => gauge.run(2_000).finally(() => held.release()))],
+    ['a transaction', (locks) => keepLocks(() => locks.withLock('k', () => gauge.run(10_000)))],
+  ])('that a service locks with %s', (_, call) => {
+    it.each<[string, () => Type]>([
+      ['@OnEvent()', () => caller([OnEvent('paid')], call)],
+      ['@EventPattern()', () => decorated(Controller(), caller([onPattern()], call))],
+      ['CQRS', () => decorated(EventsHandler(Paid), caller([], call))],
+    ])('loses none with %s', async (_, create) => {
+      const { publish } = await start(create());
+      for (let i = 0; i < 8; i += 1) publish();
+      await elapse(2 * MINUTE);
+      expect(gauge).toMatchObject({ runs: 8, most: 1 });
+    });
   });
 
   it('is limited by maxWaiters', async () => {
@@ -273,11 +303,13 @@ describe('an event from the holder of its key', () => {
   });
 
   it.each<[string, () => Type]>([
-    ['a listener with a wait', () => listener(lock({ wait: '5m' }))],
-    ['a CQRS event, which cannot be awaited', () => cqrsHandler(lock())],
-  ])('outlasts a slow holder with %s', async (_, create) => {
+    ['emit()', () => listener(lock())],
+    ['a reentrant listener', () => listener(lock({ reentrant: true }))],
+    ['a CQRS event', () => cqrsHandler(lock())],
+  ])('outlasts a slow holder that cannot await it, with %s', async (_, create) => {
     const { locks, publish } = await start(create());
-    await locks.withLock('k', () => (publish(), elapse(MINUTE)));
+    const runs = await locks.withLock('k', () => (publish(), elapse(MINUTE).then(() => gauge.runs)));
+    expect(runs).toBe(0);
     await elapse(MINUTE);
     expect(gauge.runs).toBe(1);
   });
@@ -329,6 +361,58 @@ describe('an event from the holder of another key', () => {
   it('waits for the full time once that holder has ended', async () => {
     const { locks, publish, waitOf } = await start(listener(lock()));
     expect(await waitOf(() => locks.withLock('other', () => (publish(), elapse(20_000))))).toBe(5 * MINUTE);
+  });
+});
+
+describe('an event from a transaction', () => {
+  /** Returns the runs that have started before the commit. */
+  const send = (publish: () => unknown, duration = MINUTE) =>
+    keepLocks(() => keepLocks(async () => publish()).then(() => elapse(duration).then(() => gauge.most)));
+
+  it.each<[string, () => Type]>([
+    ['a locked listener', () => listener(lock())],
+    ['a single attempt', () => listener(lock({ wait: 0 }))],
+    ['an idempotent listener', () => listener(once())],
+    ['an idempotent CQRS handler with a lock', () => cqrsHandler(once(), lock())],
+    ['a service', () => caller([OnEvent('paid')], (locks) => locks.withLock('k', () => gauge.run(1)))],
+  ])('starts %s once the outermost one has ended', async (_, create) => {
+    const { app, emitter, log } = await start(create());
+    expect(await send(() => [emitter.emit('paid'), app.get(EventBus).publish(new Paid())])).toBe(0);
+    await elapse(MINUTE);
+    expect([gauge.runs, log.errors]).toEqual([1, []]);
+  });
+
+  it('passes that on to an event that its listener sends', async () => {
+    const { emitter } = await start(listener(lock()));
+    emitter.on('first', () => void emitter.emitAsync('paid'));
+    expect(await send(() => emitter.emit('first'))).toBe(0);
+    await elapse(MINUTE);
+    expect(gauge.runs).toBe(1);
+  });
+
+  it.each([lock, once])('does not delay a call with ignoreTransaction', async (decorator) => {
+    const { emitter } = await start(listener(decorator({ ignoreTransaction: true })));
+    expect(await send(() => emitter.emit('paid'))).toBe(1);
+  });
+
+  it('is a part of it if it is sent with emitAsync()', async () => {
+    const { emitter, locks } = await start(listener(lock()));
+    await keepLocks(() => locks.withLock('k', () => undefined).then(() => emitter.emitAsync('paid')));
+    expect(gauge.runs).toBe(1);
+  });
+
+  it('fails visibly if that does not end', async () => {
+    const { emitter, log } = await start(listener(lock()));
+    await send(() => emitter.emit('paid'), 6 * MINUTE);
+    expect(log.errors).toEqual([expect.stringContaining('still open after 5 minutes')]);
+  });
+
+  it.each([lock, once])('is awaited by a shutdown', async (decorator) => {
+    const { app, emitter } = await start(listener(decorator()));
+    void send(() => emitter.emit('paid'), 3_000);
+    await elapse(1);
+    await app.close();
+    expect(gauge.runs).toBe(1);
   });
 });
 

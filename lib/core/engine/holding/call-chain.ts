@@ -21,7 +21,7 @@ interface Link {
 }
 
 /** Shared by all engines, because a transaction belongs to none. */
-const links = new AsyncContext<Link>();
+const links = new AsyncContext<Link>('call');
 
 /** A callback's position in the call chain. */
 interface ChainScope {
@@ -72,6 +72,9 @@ export class CallChain {
     return allEntries().filter(({ chain }) => chain === this);
   }
 }
+
+/** Whether the running code has a lock of any engine that is not known to be lost. */
+export const isUnderAnyLock = (): boolean => allEntries().some(({ holds }) => holds.lostError === undefined);
 
 /** Returns the loss of a lock around the running code that forbids a commit. A key that was locked again is not lost. */
 export function lossInCallChain(): LockLostError | undefined {

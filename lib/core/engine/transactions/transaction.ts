@@ -9,7 +9,7 @@ import { lossInCallChain } from '../holding/call-chain.js';
 import type { Hold } from '../holding/hold.js';
 import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 
-const scopes = new AsyncContext<TransactionScope>();
+const scopes = new AsyncContext<TransactionScope>('call');
 
 /**
  * The code that is a part of a transaction. Background work inherits the async context, so the context alone cannot
@@ -51,6 +51,14 @@ export function enclosingTransactions(): Transaction[] {
   return transactions;
 }
 
+/** Returns the open transactions that have started the running code, even if their callbacks have ended. */
+export function startingTransactions(): Transaction[] {
+  const transactions: Transaction[] = [];
+  for (let scope = scopes.get(); scope !== undefined; scope = scope.transaction.outer)
+    if (scope.transaction.isOpen) transactions.push(scope.transaction);
+  return transactions;
+}
+
 /**
  * A transaction of the application, which keeps the exclusive locks of its calls until it has ended.
  *
@@ -66,6 +74,12 @@ export class Transaction implements Keeper {
   isolationLevel: string | undefined;
   /** Whether an error at the end of its callback comes too late for a rollback. */
   commitsInCallback = false;
+  #ended: PromiseWithResolvers<unknown> | undefined;
+
+  /** Resolves when it has ended, and has released its keys. Must be read while it is open. */
+  get ended(): Promise<unknown> {
+    return (this.#ended ??= Promise.withResolvers()).promise;
+  }
 
   /**
    * Runs a transaction, and releases its locks before the caller continues.
@@ -138,8 +152,9 @@ export class Transaction implements Keeper {
     while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
     const parent = this.outer?.transaction;
     const kept = [...this.kept];
-    if (parent === undefined) return kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
-    for (const key of kept) key.passTo(parent);
-    return undefined;
+    if (parent !== undefined) for (const key of kept) key.passTo(parent);
+    const released = parent || kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
+    this.#ended?.resolve(released);
+    return released;
   }
 }

@@ -1,0 +1,97 @@
+import type { Clock } from '../../core/contract/index.js';
+import type { Activity } from '../../core/engine/calls/grace-period.js';
+import { startingTransactions } from '../../core/engine/transactions/transaction.js';
+import { LockShutdownError } from '../../core/errors/index.js';
+import { optionError } from '../../core/options/index.js';
+import { EVENT_WAIT_MS } from '../../core/runtime/lock-runtime.js';
+import { AsyncContext } from '../../utils/async-context.js';
+import { onAbort } from '../../utils/cancellation.js';
+
+/** Runs a call outside a transaction that has ended, but that the async context of its library still names. */
+export type Exit = (call: () => Promise<unknown>) => unknown;
+
+/** The event whose listener has led to the running code. */
+interface CurrentEvent {
+  /** Whether its sender may be awaiting the listener, as with `emitAsync()`. */
+  readonly isAwaitable: boolean;
+  /** The end of all transactions in which the event, or one that has led to it, was sent. */
+  readonly sendersEnded: Promise<void> | undefined;
+  /** By the object of their library. */
+  readonly exits: ReadonlyMap<object, Exit>;
+}
+
+const SENDER_HANGS =
+  'it handles an event, and the transaction that has sent it is still open after 5 minutes. If the sender waits for this call, send the event with emitAsync()';
+
+const NO_SENDER = { sendersEnded: undefined, exits: new Map() };
+const events = new AsyncContext<CurrentEvent>();
+/** The exits from the transactions that the running code has begun. */
+const ownExits = new AsyncContext<CurrentEvent['exits']>('call');
+
+export const currentEvent = (): CurrentEvent | undefined => events.get();
+
+/** Runs listeners that the sender cannot await. They are no part of its transaction, and are not under its locks. */
+export function runDetached<T>(listeners: () => T): T {
+  const { sendersEnded, exits } = events.get() ?? NO_SENDER;
+  const ends = startingTransactions().map(({ ended }) => ended);
+  const event = {
+    isAwaitable: false,
+    sendersEnded: ends.length === 0 ? sendersEnded : Promise.all([sendersEnded, ...ends]).then(() => undefined),
+    exits: new Map([...exits, ...(ownExits.get() ?? [])]),
+  };
+  return events.runAsOwnCall(event, listeners);
+}
+
+/** Runs listeners as a part of the call that has led to them. */
+export function runAttached<T>(isAwaitable: boolean, listeners: () => T): T {
+  return events.run({ ...(events.get() ?? NO_SENDER), isAwaitable }, listeners);
+}
+
+/** Runs code that begins a transaction of `library`, which replaces any that a listener has inherited. */
+export function runWithOwnExit<T>(library: object, exit: Exit, begin: () => T): T {
+  const run = (): T => ownExits.run(new Map(ownExits.get()).set(library, exit), begin);
+  return replacingExit(library, (call) => call(), run);
+}
+
+/** Runs a part of a listener with another exit from the sender's transaction of `library`, if it has inherited one. */
+export function replacingExit<T>(library: object, exit: Exit, run: () => T): T {
+  const event = events.get();
+  if (!event?.exits.has(library) || ownExits.get()?.has(library)) return run();
+  return events.run({ ...event, exits: new Map(event.exits).set(library, exit) }, run);
+}
+
+interface DeferredCall {
+  readonly callSite: string;
+  readonly signal: AbortSignal | undefined;
+  readonly clock: Clock;
+  /** What the shutdown waits for. */
+  readonly activities: Set<Activity>;
+}
+
+/** Whether the running code handles an event that was sent in a transaction. */
+export const hasSender = (): boolean => events.get()?.sendersEnded !== undefined;
+
+/** Starts a call once the transactions of the event's senders have ended. */
+export async function afterSenders<T>(deferred: DeferredCall, start: () => Promise<T>): Promise<T> {
+  const { callSite, signal, clock, activities } = deferred;
+  const event = events.get() as CurrentEvent;
+  signal?.throwIfAborted();
+  const { promise: givenUp, reject: giveUp } = Promise.withResolvers<never>();
+  const interrupt = (): void => giveUp(new LockShutdownError());
+  const activity = { call: {}, description: `an event for ${callSite}`, isWaiting: true, interrupt };
+  // A sender that waits for its listener by other means would otherwise hang.
+  const timer = clock.after(EVENT_WAIT_MS, () => giveUp(optionError(callSite, SENDER_HANGS)));
+  const stopListening = signal && onAbort(signal, () => giveUp(signal.reason));
+  activities.add(activity);
+  try {
+    await Promise.race([event.sendersEnded, givenUp]).finally(() => {
+      activity.isWaiting = false;
+      timer.cancel();
+      stopListening?.();
+    });
+    const call = event.exits.values().reduce<() => Promise<T>>((inner, exit) => () => exit(inner) as Promise<T>, start);
+    return await events.run({ ...event, ...NO_SENDER }, call);
+  } finally {
+    activities.delete(activity);
+  }
+}
