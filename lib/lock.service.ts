@@ -121,8 +121,8 @@ export class LockService {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
       const callSite = 'withLock()';
       const use = { keys: checkKeys(keys, callSite), options: given, callSite };
-      return admitLock(this.runtime, use, (controls) =>
-        this.runtime.withLock(use.keys, given, refusingStreams(run, callSite), controls),
+      return admitLock(this.runtime, use, (controls, watched) =>
+        this.runtime.withLock(use.keys, given, watched(refusingStreams(run, callSite)), controls),
       );
     });
   }

@@ -57,7 +57,8 @@ export class IdempotencyService {
     const { given = {}, run } = optionsAndBody<IdempotencyOptions, () => unknown>(options, callback, 'run');
     checkKey(key, callSite);
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
-    const body = async (): Promise<unknown> => keepEmitted(await run());
+    const body = () =>
+      this.runtime.watch({ options: given, callSite }, undefined, async () => keepEmitted(await run()));
     const checked = async (): Promise<Execution> =>
       checkResult(await execute(body), (result) => refuseManualStream(result, callSite));
     return this.runtime.run({ key, fingerprint, options: given, callSite, execute: checked });

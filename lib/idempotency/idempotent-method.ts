@@ -99,12 +99,13 @@ export function wrap(
     if (response) identities.set(response, identity);
 
     let emitted = 0;
-    const body = async (): Promise<unknown> => {
+    const run = async (): Promise<unknown> => {
       const result: unknown = await method.apply(this, args);
       if (!isObservableInstance(result)) return result;
       // An Observable has its effect on subscription, which must happen under the lease.
       return lastValueFrom(result.pipe(tap(() => (emitted += 1))), { defaultValue: undefined });
     };
+    const body = () => runtime.watch(idempotent, (request ?? lockScope) ? current : undefined, run);
     const refuseLostValues = (): void => {
       if (emitted <= 1 || (isHandler && !sendsEveryValue(current.context)) || isEventHandler(declared())) return;
       throw optionError(

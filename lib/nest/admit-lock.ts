@@ -1,18 +1,28 @@
+import type { LockBody } from '../core/engine/holding/lock.js';
 import type { LockControls, LockRuntime } from '../core/runtime/lock-runtime.js';
 import { afterSenders, hasSender } from './events/current-event.js';
 import { eventWaitOf } from './events/event-wait.js';
+import { LockWatch } from './transactions/lock-watch.js';
 import { checkLock, type LockUse } from './transactions/unsafe-calls.js';
 
-/** Applies the rules for events and transactions to a call of `LockService` or of a locked method. */
+type Watched = <R>(body: LockBody<R>) => LockBody<R>;
+
+/**
+ * Applies the rules for events and transactions to a call of `LockService` or of a locked method.
+ *
+ * @param lock makes the call, with its body wrapped in `watched`
+ */
 export function admitLock<T>(
   runtime: LockRuntime,
   use: LockUse,
-  lock: (controls: LockControls) => Promise<T>,
+  lock: (controls: LockControls, watched: Watched) => Promise<T>,
 ): Promise<T> {
   const { keys, options, callSite } = use;
   const start = (): Promise<T> => {
-    const controls = { currentWait: eventWaitOf(runtime, keys, options, callSite) };
-    return checkLock(runtime, use)?.then(() => lock(controls)) ?? lock(controls);
+    const watch = LockWatch.of(runtime, use);
+    const controls = { currentWait: eventWaitOf(runtime, keys, options, callSite), onGranted: watch?.onGranted };
+    const call = () => lock(controls, (body) => (watch ? (held) => watch.run(body, held) : body));
+    return checkLock(runtime, use)?.then(call) ?? call();
   };
   if (!hasSender()) return start();
   const { enabled, ignoreTransaction, signal = use.signal } = runtime.resolve(options, callSite);

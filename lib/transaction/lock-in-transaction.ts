@@ -40,9 +40,9 @@ export function lockInTransaction(
  * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. If the process crashes, the
  * server releases it at once, or when a running statement has ended. The lock is reentrant within one transaction.
  *
- * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Under `REPEATABLE READ`, a
- * snapshot can hide those writes. The call then fails: always on PostgreSQL, and on MySQL and MariaDB if the key has
- * had another holder since the transaction's first read or lock.
+ * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Otherwise, a snapshot can
+ * hide those writes. On PostgreSQL, the call fails at any higher level. On MySQL and MariaDB, it fails under
+ * `REPEATABLE READ` if the key has had another holder since the transaction's first read or lock.
  *
  * The lock excludes only other `lockInTransaction()` calls with the same `mode`, and for row locks the same `table`. It
  * does not exclude the users of a lock store, and needs no `LockModule`. It works behind PgBouncer in transaction mode.

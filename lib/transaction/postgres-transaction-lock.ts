@@ -8,7 +8,7 @@ import type { Row } from '../sql-access/tables/declaration.js';
 import { findObject } from '../sql-access/tables/ensure-tables.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
-import { deadlock, LockTransactionError, notInTransaction, repeatableRead } from './transaction-errors.js';
+import { deadlock, LockTransactionError, notInTransaction, snapshotLevel } from './transaction-errors.js';
 import type { TransactionLockDialect, TransactionLock } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
@@ -104,8 +104,9 @@ async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
       key,
     });
   }
-  if (!settings.ignoreSnapshot && readText(level, 'level') === 'repeatable read')
-    throw repeatableRead(settings.callSite);
+  const isolation = readText(level, 'level').toUpperCase();
+  // A serializable transaction is checked only against others of that level.
+  if (!settings.ignoreSnapshot && !isolation.startsWith('READ ')) throw snapshotLevel(settings.callSite, isolation);
   await lock.execute(block(settings, setting), wait).catch((error: unknown) => {
     throw explainLanguage(error, lock) ?? error;
   });

@@ -76,13 +76,13 @@ export function oldSnapshot(key: string): LockTransactionError {
   return new LockTransactionError(detail, 'conflict', 'usable', { key, cause: undefined });
 }
 
-/** Creates the error for `REPEATABLE READ` on PostgreSQL, where the call itself takes the snapshot before it waits. */
-export function repeatableRead(callSite: string): LockOptionsError {
+/** Creates the error for a level with one snapshot on PostgreSQL, where the call itself takes the snapshot before it waits. */
+export function snapshotLevel(callSite: string, level: string): LockOptionsError {
   return optionError(
     callSite,
-    "tx has REPEATABLE READ, so its snapshot is older than the lock, and hides the commit of the lock's previous holder. " +
-      'Begin the transaction with READ COMMITTED or SERIALIZABLE. If it also updates each row that it reads under the lock, ' +
-      'you can set ignoreSnapshot: true instead',
+    `tx has ${level}, so its snapshot is older than the lock, and hides the commit of the lock's previous holder. ` +
+      'Begin the transaction with READ COMMITTED. If it also updates each row that it reads under the lock, or if all ' +
+      'transactions that write this data are SERIALIZABLE, you can set ignoreSnapshot: true instead',
   );
 }
 

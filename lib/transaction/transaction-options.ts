@@ -57,9 +57,9 @@ export interface TransactionLockOptions {
    */
   readonly fencing?: boolean;
   /**
-   * Whether to skip the check of the snapshot under `REPEATABLE READ`. On MySQL and MariaDB, that is safe if the
-   * transaction takes all of its locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is
-   * safe if the transaction also updates each row that it reads under the lock.
+   * Whether to skip the check of the snapshot. On MySQL and MariaDB, that is safe if the transaction takes all of its
+   * locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is safe if the transaction also
+   * updates each row that it reads under the lock, or if all that write those rows are `SERIALIZABLE`.
    *
    * @default false
    */

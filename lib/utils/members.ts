@@ -28,3 +28,9 @@ export function inherits(value: object, ...names: readonly string[]): boolean {
 export function call(value: Members, method: string, ...args: unknown[]): unknown {
   return Reflect.apply(value[method] as () => unknown, value, args);
 }
+
+/** Returns the prototype of a class, if that itself declares the members. */
+export function prototypeWith(type: unknown, ...names: readonly string[]): object | undefined {
+  const prototype = Object((Object(type) as Members)['prototype']) as object;
+  return names.every((name) => Object.hasOwn(prototype, name)) ? prototype : undefined;
+}

@@ -127,6 +127,14 @@ export interface AcquireOptions {
    * roll it back.
    */
   readonly ignoreTransaction?: boolean;
+  /**
+   * Whether the lock may be acquired in a transaction whose snapshot is older than it, and so can hide the writes of
+   * its previous holder. It still lasts until the commit. Default `false`.
+   *
+   * That is safe if the transaction reads the protected data only with `FOR UPDATE`, or if all that write that data
+   * are `SERIALIZABLE`. Except on MySQL and MariaDB, it is also safe if it updates all that it reads under the lock.
+   */
+  readonly ignoreSnapshot?: boolean;
   /** A signal that cancels the wait. The call then rejects with the signal's `reason`. */
   readonly signal?: AbortSignal;
 }
@@ -214,6 +222,7 @@ export interface ResolvedLockOptions {
   readonly onLost: NonNullable<LockOptions['onLost']>;
   readonly reentrant: boolean;
   readonly ignoreTransaction: boolean;
+  readonly ignoreSnapshot: boolean;
   readonly enabled: boolean;
 }
 
@@ -237,6 +246,7 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   onLost: 'rollback',
   reentrant: false,
   ignoreTransaction: false,
+  ignoreSnapshot: false,
   enabled: true,
 };
 
@@ -271,6 +281,7 @@ const LOCK_RULES = {
   onLost: rules.oneOf('rollback', 'report', 'throw'),
   reentrant: rules.bool,
   ignoreTransaction: rules.bool,
+  ignoreSnapshot: rules.bool,
   enabled: rules.bool,
 } satisfies RulesFor<ResolvedLockOptions>;
 

@@ -9,13 +9,13 @@ import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptio
 import type { LockRuntime } from './lock-runtime.js';
 
 /** Options for a leader's lock. An election has one leader, whose term is no part of a transaction. */
-export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits' | 'ignoreTransaction'>;
+export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits' | 'ignoreTransaction' | 'ignoreSnapshot'>;
 
 /** The work of one term. `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */
 type TermBody<T> = (lock: Lock, stepDown: () => void) => T | Promise<T>;
 
 const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter(
-  (name) => !['mode', 'permits', 'ignoreTransaction'].includes(name),
+  (name) => !['mode', 'permits', 'ignoreTransaction', 'ignoreSnapshot'].includes(name),
 );
 
 /** These replace the module's defaults, which are meant for short locks. */

@@ -33,7 +33,7 @@ export const takeover = new AsyncContext<true>();
 export const EVENT_WAIT_MS = 5 * 60_000;
 
 /** The controls of a call that are no options. With `currentWait`, the call has the wait of an event. */
-export type LockControls = Pick<LockCall, 'currentWait'>;
+export type LockControls = Pick<LockCall, 'currentWait' | 'onGranted'>;
 
 type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;
 
@@ -66,7 +66,7 @@ export class LockRuntime {
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
     body: LockBody<T>,
-    { signal, bodySignal, endless, shouldRetry, currentWait }: CallControls = {},
+    { signal, bodySignal, endless, shouldRetry, currentWait, onGranted }: CallControls = {},
   ): Promise<T> {
     const callSite = 'withLock()';
     const keys = checkKeys(givenKeys, callSite).map(canonicalKey);
@@ -83,6 +83,7 @@ export class LockRuntime {
       endless,
       shouldRetry,
       currentWait,
+      onGranted,
       handlesContention: options.onContended !== 'throw',
       onContended: fallbackFor(options, keys),
       bodySignal,

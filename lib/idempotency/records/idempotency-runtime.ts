@@ -29,7 +29,10 @@ import type { Deliver } from '../../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../../nest/runtime-ref.js';
 import { afterSenders, hasSender } from '../../nest/events/current-event.js';
 import { mayWaitLong } from '../../nest/events/event-wait.js';
+import type { CurrentRequest } from '../../nest/interceptors/current-request.js';
 import { checkRecord } from '../../nest/transactions/unsafe-calls.js';
+import { watchedDrivers } from '../../nest/transactions/watch-drivers.js';
+import { WatchedCall } from '../../nest/transactions/watched-call.js';
 import { attempt } from '../../utils/attempt.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { deferErrors } from '../../utils/deferred-errors.js';
@@ -148,6 +151,20 @@ export class IdempotencyRuntime {
     if (found.kind !== 'acquired') return this.replay(call, found);
     const execution = await found.execute();
     return deferErrors(resultOf(execution), this.settle(call, found, execution, deliver));
+  }
+
+  /**
+   * Runs the callback of a call, and refuses its statements in a transaction that began before it.
+   *
+   * @param handler the request, if the record outlasts its interceptors
+   */
+  watch(
+    { options, callSite }: Pick<IdempotentCall, 'options' | 'callSite'>,
+    handler: CurrentRequest | undefined,
+    body: () => Promise<unknown>,
+  ): Promise<unknown> {
+    const isExempt = watchedDrivers.size === 0 || this.ignoresTransaction(options);
+    return isExempt ? body() : WatchedCall.run({ kind: 'record', callSite, handler }, body);
   }
 
   ignoresTransaction({ ignoreTransaction = this.settings.ignoreTransaction }: IdempotencyOptions): boolean {

@@ -4,11 +4,9 @@ import { startingTransactions } from '../../core/engine/transactions/transaction
 import { LockShutdownError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS } from '../../core/runtime/lock-runtime.js';
+import type { Exit } from '../../sql-access/libraries/common/transactions.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
-
-/** Runs a call outside a transaction that has ended, but that the async context of its library still names. */
-export type Exit = (call: () => Promise<unknown>) => unknown;
 
 /** The event whose listener has led to the running code. */
 interface CurrentEvent {

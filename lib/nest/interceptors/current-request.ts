@@ -1,6 +1,7 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
+import { nextMoment } from '../../utils/moment.js';
 import { hasClientGivenUp, httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
 
 type Outcome = 'pending' | 'success' | 'error';
@@ -19,10 +20,15 @@ export class CurrentRequest {
   /** Only the outermost pass has any. */
   #listeners: Set<() => void> | undefined;
 
+  /** The moment before its first interceptor. */
+  readonly since: number;
+
   constructor(
     readonly context: ExecutionContext,
     private readonly outer: CurrentRequest | undefined,
-  ) {}
+  ) {
+    this.since = outer?.since ?? nextMoment();
+  }
 
   static get(): CurrentRequest | undefined {
     return requests.get();

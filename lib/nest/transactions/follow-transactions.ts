@@ -2,13 +2,16 @@
 // one are wrapped, on the application's own instance.
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
-import { isolationLevelIn } from '../../sql-access/libraries/common/transactions.js';
+import { isolationLevelIn, type Exit } from '../../sql-access/libraries/common/transactions.js';
 import { call, fieldOf, hasMembers, inherits, unlessItThrows, type Members } from '../../utils/members.js';
 import { withCallback, wrap, type Args, type Around } from '../../utils/method-wrappers.js';
 import { isThenable } from '../../utils/thenable.js';
-import { replacingExit, runWithOwnExit, type Exit } from '../events/current-event.js';
+import { replacingExit, runWithOwnExit } from '../events/current-event.js';
 import { expectBegin } from './isolation.js';
 import { isOpenTransaction, LIBRARIES } from './libraries.js';
+import { watchDrivers } from './watch-drivers.js';
+
+const followed = new WeakSet<object>();
 
 /** Follows the transactions of a provider, or of its fields, if they belong to a known library. */
 export function followTransactions(instance: Members): void {
@@ -21,7 +24,11 @@ export function followTransactions(instance: Members): void {
 function follow(db: Members): boolean {
   const isCls = inherits(db, 'withTransaction', 'withoutTransaction', 'isTransactionActive');
   if (isCls) followNestjsCls(db);
-  return isCls || LIBRARIES.some((library) => library.follow?.(db, begins));
+  if (isCls || !LIBRARIES.some((library) => library.follow?.(db, begins, replacingExit))) return isCls;
+  // A library can load its driver late.
+  if (!followed.has(db)) watchDrivers();
+  followed.add(db);
+  return true;
 }
 
 /** Covers the adapters of nestjs-cls for other libraries. Each nested call has a copy of the host's transaction. */
@@ -45,13 +52,16 @@ function followNestjsCls(host: Members): void {
 }
 
 /** Without a callback, the application commits by itself, and only `keepLocks()` can keep its locks. */
-function begins(defaultLevel?: () => unknown): Around {
+function begins(defaultLevel?: () => unknown, exit?: Exit): Around {
   return (method, args, self) => {
     const options = args.find(isObject);
     // It is a savepoint, and so a part of that transaction. Sequelize and MikroORM name the transaction in an option.
     if ([self, options?.['transaction'], options?.['ctx']].some(isOpenTransaction)) return method(args);
     const level = args.find((arg) => typeof arg === 'string') ?? isolationLevelIn(args) ?? defaultLevel?.();
-    if (args.some((arg) => typeof arg === 'function')) return runAsTransaction(method, args, level);
+    if (args.some((arg) => typeof arg === 'function')) {
+      const run = (): unknown => runAsTransaction(method, args, level);
+      return exit ? runWithOwnExit(self as object, exit, run) : run();
+    }
     const noteBegin = expectBegin(level);
     const begun = method(args);
     if (noteBegin === undefined || !isThenable(begun)) return begun;

@@ -1,12 +1,11 @@
-// At REPEATABLE READ, a transaction keeps reading from the snapshot of its first read, which can be older than its
-// lock. No server tells whether there is one yet, so the level alone decides.
+// At some levels, a transaction keeps reading from the snapshot of its first read, which can be older than its lock.
 import { within } from '../../core/deadline.js';
-import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
+import { enclosingTransactions } from '../../core/engine/transactions/transaction.js';
 import { transactionOf } from '../../sql-access/executor.js';
 import { readText } from '../../sql-access/results.js';
 import { unlessItThrows } from '../../utils/members.js';
-import { CurrentRequest } from '../interceptors/current-request.js';
 import { isOpenTransaction } from './libraries.js';
+import { currentOwner, driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
 
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;
@@ -21,19 +20,19 @@ const LEVELS = {
   },
 };
 
-/** An SQL transaction that has begun. */
+/** A transaction that has begun. */
 export interface Begin {
   readonly tx: unknown;
   /** The level that its library has set. Otherwise, the server is asked once. */
   level?: unknown;
 }
 
-/** By the `Transaction` in which they have begun, or else by the `ExecutionContext` whose interceptor has. */
+/** By their owner. */
 const begins = new WeakMap<object, Begin>();
 
 /** Returns a function that records the transaction which the running code is about to begin, if a lock can be in it. */
 export function expectBegin(level: unknown): ((tx: unknown) => void) | undefined {
-  const owner = TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
+  const owner = currentOwner();
   if (owner === undefined) return undefined;
   // keepLocks() can have several, one after the other.
   return (tx) => {
@@ -47,27 +46,43 @@ export function openBeginOf(owner: object): Begin | undefined {
 }
 
 /**
- * Returns whether the innermost SQL transaction of the running code has `REPEATABLE READ`.
+ * Returns whether the level alone rules out a lock in the innermost SQL transaction of the running code. That is so for
+ * `REPEATABLE READ`, and for PostgreSQL's `SERIALIZABLE` unless its driver shows whether it has a snapshot.
  *
  * @param fallback returns that transaction if no library has reported one in an enclosing callback
  */
-export async function isInRepeatableRead(fallback: () => Promise<Begin | undefined>): Promise<boolean> {
+export async function hasUnsafeLevel(fallback: () => Promise<Begin | undefined>): Promise<boolean> {
   const owner = enclosingTransactions().find((each) => each.isolationLevel ?? openBeginOf(each));
-  if (owner?.isolationLevel !== undefined) return isRepeatableRead(owner.isolationLevel);
+  const watched = driverTransactionsOf(owner ?? currentOwner());
   const begin = owner ? openBeginOf(owner) : await fallback();
   // The library may be on a database that the package does not know.
-  const session = begin && unlessItThrows(() => transactionOf(begin.tx, 'a lock'));
-  if (begin === undefined || session === undefined || session.dialect === 'sqlite') return false;
+  const dialect = begin ? unlessItThrows(() => transactionOf(begin.tx, 'a lock').dialect) : 'postgres';
+  if (dialect === undefined || dialect === 'sqlite') return false;
+  // The driver's transaction keeps the server's answer for the check of its snapshot.
+  const asked = begin && watched.length === 1 ? watched[0] : begin;
+  const level = owner?.isolationLevel ?? (await (begin?.level ?? (asked && levelOf(asked))));
+  return hasOneSnapshot(level, dialect === 'postgres' && watched.length === 0);
+}
+
+/** Returns whether a transaction keeps the snapshot of its first query. */
+export async function keepsSnapshot(transaction: DriverTransaction): Promise<boolean> {
+  const { dialect } = transaction;
+  return dialect === 'mongodb' || hasOneSnapshot(await levelOf(transaction), dialect === 'postgres');
+}
+
+function levelOf(begin: Begin): unknown {
+  if (begin.level) return begin.level;
+  const session = unlessItThrows(() => transactionOf(begin.tx, 'a lock'));
+  if (session === undefined || session.dialect === 'sqlite') return undefined;
   const { query, stock } = LEVELS[session.dialect];
-  begin.level ??= within(session.query(query), QUERY_TIMEOUT_MS, 'the isolation level')
+  return (begin.level = within(session.query(query), QUERY_TIMEOUT_MS, 'the isolation level')
     // By position, because a hook of the application can rename the column.
     .then((rows) => readText(Object.values((rows as [object])[0]).at(-1), 'level'))
     // PostgreSQL answers no query once a statement of the transaction has failed.
-    .catch(() => stock);
-  return isRepeatableRead(await begin.level);
+    .catch(() => stock));
 }
 
-/** Accepts the spelling of every library and server. */
-function isRepeatableRead(level: unknown): boolean {
-  return typeof level === 'string' && /^repeatable.?read$/i.test(level);
+/** Accepts the spelling of every library and server. On MySQL, each read at `SERIALIZABLE` locks the latest row. */
+function hasOneSnapshot(level: unknown, evenIfSerializable: boolean): boolean {
+  return typeof level === 'string' && (/^repeatable/i.test(level) || (evenIfSerializable && /^serial/i.test(level)));
 }

@@ -1,13 +1,19 @@
-import { Inject, Module } from '@nestjs/common';
+import { Inject, Logger, Module, type OnApplicationShutdown } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { hasMembers, unlessItThrows, type Members } from '../../utils/members.js';
 import { followEventPatterns, followEvents } from '../events/follow-events.js';
 import { LockLifecycleModule, Startup } from '../lifecycle.module.js';
 import { followTransactions } from './follow-transactions.js';
+import { followPostgresJs } from './postgres-js.js';
+import { watchDrivers, watchedDrivers } from './watch-drivers.js';
+
+const logger = new Logger('LockModule');
 
 /** Follows the transactions and the events of an application. Locks and idempotency share it. */
 @Module({ imports: [DiscoveryModule, LockLifecycleModule] })
-export class LockTransactionsModule {
+export class LockTransactionsModule implements OnApplicationShutdown {
+  private stopFollowing: (() => void) | undefined;
+
   constructor(
     @Inject(DiscoveryService) discovery: DiscoveryService,
     @Inject(MetadataScanner) scanner: MetadataScanner,
@@ -15,9 +21,23 @@ export class LockTransactionsModule {
   ) {
     // A microservice reads its handlers before any lifecycle hook.
     for (const { metatype } of discovery.getControllers()) followEventPatterns(metatype?.prototype as Members, scanner);
+    watchDrivers();
     followProviders(discovery);
-    // A provider can create its client in onModuleInit().
-    startup.join({ afterInit: () => followProviders(discovery) });
+    startup.join({
+      beforeInit: () => void (this.stopFollowing ??= followPostgresJs()),
+      // A provider can create its client in onModuleInit().
+      afterInit() {
+        watchDrivers();
+        followProviders(discovery);
+        const drivers = [...watchedDrivers].join(', ') || 'none. It finds pg, mysql2 and mongodb, except in a bundle';
+        logger.log(`The database drivers whose transactions the module watches: ${drivers}.`);
+      },
+    });
+  }
+
+  onApplicationShutdown(): void {
+    this.stopFollowing?.();
+    this.stopFollowing = undefined;
   }
 }
 

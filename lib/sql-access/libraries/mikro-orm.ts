@@ -9,7 +9,7 @@ import {
   type Settings,
   type UnusableReason,
 } from './common/client.js';
-import type { Transactions } from './common/transactions.js';
+import type { Exit, Transactions } from './common/transactions.js';
 import { callbackOf, computesSettings, OTHER_SQLITE } from './common/unusable.js';
 import { knex } from './knex.js';
 
@@ -86,10 +86,21 @@ const isManager = (db: object): boolean => inherits(db, 'isInTransaction', 'tran
 
 export const mikroOrmTransactions: Transactions = {
   isOpen: (em) => isManager(em) && call(em, 'isInTransaction') === true,
-  follow(em, begins) {
+  follow(em, begins, replacingExit) {
     if (!isManager(em)) return false;
     // Its forks share the connection.
-    wrap(call(em, 'getConnection'), ['transactional', 'begin'], begins());
+    const connection = call(em, 'getConnection') as object;
+    // Without `clear`, a listener would get the entities as its sender has left them.
+    const exitTo =
+      (propagation: string, options?: unknown): Exit =>
+      (start) =>
+        call(em, 'isInTransaction')
+          ? call(em, 'transactional', start, { ...(options as object), propagation, clear: true })
+          : start();
+    wrap(connection, ['transactional', 'begin'], begins(undefined, exitTo('not_supported')));
+    wrap(em, ['transactional'], (method, args) =>
+      replacingExit(connection, exitTo('requires_new', args[1]), () => method(args)),
+    );
     return true;
   },
 };

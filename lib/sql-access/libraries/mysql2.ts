@@ -1,9 +1,12 @@
+import type { EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import { hasMethod, isObject } from '../../core/options/index.js';
-import { inherits } from '../../utils/members.js';
-import { MYSQL_PLAIN } from '../results.js';
+import { inherits, prototypeWith } from '../../utils/members.js';
+import { wrap } from '../../utils/method-wrappers.js';
+import { MYSQL_PLAIN, MYSQL_STATUS } from '../results.js';
 import { has, type Client, type Statement } from './common/client.js';
 import { affectedRows } from './common/driver-results.js';
+import { stepOf, type Admit, type Driver, type DriverConnection } from './common/driver.js';
 import { notATransaction } from './common/unusable.js';
 
 type Mysql2Call = (options: object, done: (error: unknown, result: unknown) => void) => void;
@@ -44,3 +47,65 @@ export function mysql2(db: unknown): Client | undefined {
 }
 
 export const isMysqlConnection = (db: object): boolean => inherits(db, 'beginTransaction', 'changeUser');
+
+interface Mysql2Connection {
+  /** Private, as is the next. Older versions have the status only in their replies. */
+  readonly serverStatus?: number;
+  readonly authorized?: boolean;
+  query(sql: string, done: () => void): unknown;
+}
+
+interface Command extends EventEmitter {
+  readonly sql?: string;
+  /** Of a statement that the application has prepared. */
+  readonly statement?: { readonly query: string };
+  onResult?: (error: unknown, ...reply: unknown[]) => void;
+}
+
+/** The diagnostics channels of mysql2 name no connection, and cannot refuse a statement. */
+export const mysql2Driver: Driver = {
+  name: 'mysql2',
+  file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?connection\.js$/,
+  watch(Connection, open) {
+    const prototype = prototypeWith(Connection, 'addCommand');
+    const connections = new WeakMap<Mysql2Connection, Admit>();
+    const replied = new WeakMap<Mysql2Connection, number>();
+    const watchConnection = (tx: Mysql2Connection): Admit =>
+      open({
+        dialect: 'mysql',
+        tx,
+        state: () => stateOf(tx.authorized ? (tx.serverStatus ?? replied.get(tx)) : undefined),
+      });
+    wrap(prototype, ['addCommand'], (send, args, self) => {
+      const [connection, command] = [self as Mysql2Connection, args[0] as Command];
+      const { sql = command.statement?.query, onResult } = command;
+      if (sql === undefined) return send(args);
+      const step = stepOf(sql);
+      const refusal = connections.getOrInsertComputed(connection, watchConnection)(step);
+      if (refusal !== undefined) {
+        const fail = (): void => {
+          if (onResult) onResult(refusal);
+          else command.emit('error', refusal);
+          command.emit('end');
+        };
+        if (step.kind === 'commit') connection.query('ROLLBACK', fail);
+        else queueMicrotask(fail);
+        return command;
+      }
+      if (onResult && connection.serverStatus === undefined) {
+        command.onResult = (error, ...reply) => {
+          const { serverStatus } = Object(reply[0]) as Mysql2Connection;
+          if (serverStatus !== undefined) replied.set(connection, serverStatus);
+          onResult.call(command, error, ...reply);
+        };
+      }
+      return send(args);
+    });
+    return prototype !== undefined;
+  },
+};
+
+function stateOf(status: number = MYSQL_STATUS.autocommit): ReturnType<DriverConnection['state']> {
+  if (status & MYSQL_STATUS.inTransaction) return 'open';
+  return status & MYSQL_STATUS.autocommit ? 'idle' : 'implicit';
+}

@@ -13,8 +13,10 @@ import {
 import { LIBRARIES, type Address, type Opened } from '../../support/orms/libraries.mjs';
 import { excludes, openStores } from '../pools/excludes.js';
 import { bank } from './bank.js';
+import { transactionEvents } from './events.js';
 import { keptLocks } from './kept-locks.js';
 import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
+import { watchedDrivers } from './watched-drivers.js';
 
 /** One database, and the stores for it. */
 export interface Database {
@@ -201,6 +203,8 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
     const names = libraries.map(([name]) => name);
     bank(dialect, address, names);
     keptLocks(dialect, address, names);
+    watchedDrivers(dialect, address, names);
+    transactionEvents(dialect, address);
 
     it('connects with settings whose password is not enumerable', async () => {
       const { host, port, user, password, database } = address();

@@ -14,7 +14,7 @@ import { DistributedLock, keepLocks, LockKey, LockService } from '../../../lib/i
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { stack } from '../../support/nest/application.js';
-import { Accounts, compileBank, ONCE, race, type Ledger } from '../../support/nest/withdrawals.js';
+import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, type IsolationLevel } from '../../support/orms/transactions.mjs';
 import { nextTurn } from '../../support/time.js';
@@ -32,11 +32,7 @@ type Dialect = 'postgres' | 'mysql';
 
 /** Defines the tests of a store's locks in the transactions of every library. It needs the table `counter`. */
 export function keptLocks(dialect: Dialect, address: () => Address, names: readonly string[]): void {
-  const table = (): string => [address().schema ?? [], 'counter'].flat().join('.');
-  const ledgerOf = <Tx>(query: (tx: Tx, text: string) => Promise<unknown[]>): Ledger<Tx> => ({
-    count: async (tx, id) => (await query(tx, `SELECT id FROM ${table()} WHERE id LIKE '${id}%'`)).length,
-    insert: (tx, id) => query(tx, `INSERT INTO ${table()} (id, value) VALUES ('${id}${randomUUID().slice(0, 8)}', 60)`),
-  });
+  const ledgerOf = sqlLedger(address);
   const open = (name: string) => LIBRARIES[dialect][name]!(address());
 
   const orms = names.flatMap((name) => {

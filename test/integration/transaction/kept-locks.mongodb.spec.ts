@@ -1,8 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import type { TestingModule } from '@nestjs/testing';
+import { MongoClient } from 'mongodb';
+import { MongoClient as MongoClient5 } from 'mongodb5';
+import { MongoClient as MongoClient6 } from 'mongodb6';
 import type { ClientSession, Connection } from 'mongoose';
-import { keepLocks } from '../../../lib/index.js';
+import { keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
 import { MongodbReplicaSet } from '../../../tools/servers/mongodb-replica-set.js';
 import { Accounts, compileBank, ONCE, race, type Ledger } from '../../support/nest/withdrawals.js';
 
@@ -26,6 +29,9 @@ afterAll(async () => {
   await app?.close();
   await set?.stop();
 });
+
+const withdraw = (session: ClientSession, id: string, options: LockOptions = {}) =>
+  app.get(LockService).withLock(`account:${id}`, options, () => accounts.unlocked(session, id));
 
 type Body = (session: ClientSession) => Promise<string>;
 
@@ -56,6 +62,20 @@ describe.each<[string, (body: Body) => Promise<string>]>([
     expect(await race(app, checkout)).toEqual(outcomes);
   });
 
+  it('a lock is refused after a read, unless the transaction already has its key', async () => {
+    const id = crypto.randomUUID();
+    const late = transaction((session) => ledger.count(session, id).then(() => withdraw(session, id)));
+    await expect(late).rejects.toThrow(/snapshot from before the lock.*ignoreSnapshot/);
+    expect(await transaction((session) => withdraw(session, id).then(() => withdraw(session, id)))).toBe(ONCE[1]);
+  });
+
+  it('a lost lock prevents the commit', async () => {
+    const id = crypto.randomUUID();
+    const lose = () => app.get(LockService).forceRelease(`account:${id}`);
+    await expect(transaction((session) => withdraw(session, id).finally(lose))).rejects.toThrow('not committed');
+    expect(await connection.collection('ledger').countDocuments({ id })).toBe(0);
+  });
+
   it('an idempotent call is refused', async () => {
     await expect(transaction((session) => accounts.withdrawOnce(session, 'a'))).rejects.toThrow('onceInTransaction()');
   });
@@ -69,7 +89,7 @@ it('a transaction that the driver retries keeps its lock, and can use it again',
     return connection.transaction(async (session) => {
       attempts += 1;
       await balances.findOne({ id }, { session });
-      const outcome = await accounts.withdraw(session, id);
+      const outcome = await withdraw(session, id, { ignoreSnapshot: true });
       await balances.updateOne({ id }, { $inc: { withdrawals: 1 } }, { session });
       await beforeCommit();
       return outcome;
@@ -81,4 +101,36 @@ it('a transaction that the driver retries keeps its lock, and can use it again',
 it('a session is refused only while it has a transaction that was begun manually', async () => {
   await expect(manually((session) => accounts.withdraw({ session }, 'b'))).rejects.toThrow('keepLocks');
   expect(await inSession(connection.startSession(), (session) => accounts.withdraw(session, 'b'))).toBe('paid');
+});
+
+describe.each([
+  ['the latest driver', MongoClient],
+  ['driver 5', MongoClient5],
+  ['driver 6', MongoClient6],
+] as [string, typeof MongoClient][])('a client of %s that is no provider', (_, Client) => {
+  let client: MongoClient;
+  beforeAll(async () => void (client = await Client.connect(set.url)));
+  afterAll(() => client.close());
+
+  const transaction = (body: (insert: () => Promise<unknown>) => Promise<unknown>, id: string) =>
+    client.withSession({ causalConsistency: false }, (session) =>
+      session.withTransaction(() => body(() => client.db().collection('ledger').insertOne({ id }, { session }))),
+    );
+  const rows = (id: string) => client.db().collection('ledger').countDocuments({ id });
+
+  it('needs keepLocks(), or a lock around its transaction', async () => {
+    const [locks, id] = [app.get(LockService), crypto.randomUUID()];
+    const locked = () => transaction((insert) => locks.withLock(id, insert), id);
+    await expect(locked()).rejects.toThrow('keepLocks');
+    await keepLocks(locked);
+    await locks.withLock(id, () => transaction((insert) => insert(), id));
+    expect(await rows(id)).toBe(2);
+  });
+
+  it('does not commit in keepLocks() after a loss', async () => {
+    const [locks, id] = [app.get(LockService), crypto.randomUUID()];
+    const call = () => transaction((insert) => locks.withLock(id, insert).then(() => locks.forceRelease(id)), id);
+    await expect(keepLocks(call)).rejects.toMatchObject({ code: 'LOCK_LOST' });
+    expect(await rows(id)).toBe(0);
+  });
 });

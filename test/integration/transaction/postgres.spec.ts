@@ -499,14 +499,15 @@ describe('the row', () => {
     await tx.query('ROLLBACK');
   });
 
-  it.each(modes)('is not locked in mode %s under REPEATABLE READ, whose snapshot precedes the wait', async (mode) => {
-    const key = randomUUID();
-    const tx = await begin(undefined, 'BEGIN ISOLATION LEVEL REPEATABLE READ');
-    await expect(lockInTransaction(tx, key, { mode })).rejects.toThrow(
-      /REPEATABLE READ.*READ COMMITTED or SERIALIZABLE/,
-    );
-    const other = await begin(undefined, 'BEGIN ISOLATION LEVEL SERIALIZABLE');
-    await expect(lockInTransaction(other, key, { mode, wait: 0 })).resolves.toMatchObject({ key });
-    await Promise.all([tx.query('ROLLBACK'), other.query('ROLLBACK')]);
+  describe.each(['REPEATABLE READ', 'SERIALIZABLE'])('under %s, whose snapshot precedes the wait,', (level) => {
+    it.each(modes)('is not locked in mode %s without ignoreSnapshot', async (mode) => {
+      const key = randomUUID();
+      const tx = await begin(undefined, `BEGIN ISOLATION LEVEL ${level}`);
+      await expect(lockInTransaction(tx, key, { mode })).rejects.toThrow(new RegExp(`${level}.*READ COMMITTED`));
+      const other = await begin(undefined, `BEGIN ISOLATION LEVEL ${level}`);
+      const options = { mode, wait: 0, ignoreSnapshot: true };
+      await expect(lockInTransaction(other, key, options)).resolves.toMatchObject({ key });
+      await Promise.all([tx.query('ROLLBACK'), other.query('ROLLBACK')]);
+    });
   });
 });

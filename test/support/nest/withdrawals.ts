@@ -15,6 +15,18 @@ export interface Ledger<Tx = never> {
   insert(tx: Tx, id: string): Promise<unknown>;
 }
 
+/** Returns the ledger in the table `counter`, for a library's way to run a statement. */
+export const sqlLedger =
+  (address: () => { readonly schema?: string }) =>
+  <Tx>(query: (tx: Tx, text: string) => Promise<unknown[]>): Ledger<Tx> => {
+    const table = (): string => [address().schema ?? [], 'counter'].flat().join('.');
+    return {
+      count: async (tx, id) => (await query(tx, `SELECT id FROM ${table()} WHERE id LIKE '${id}%'`)).length,
+      insert: (tx, id) =>
+        query(tx, `INSERT INTO ${table()} (id, value) VALUES ('${id}${crypto.randomUUID().slice(0, 8)}', 60)`),
+    };
+  };
+
 @Injectable()
 export class Accounts {
   constructor(@Inject('ledger') readonly ledger: Ledger<unknown>) {}

@@ -53,6 +53,8 @@ export class Lease implements Due {
   readonly grantedAt: number;
   /** The number of holders that it has had. */
   holderCount = 0;
+  /** The moment at which its latest holder got it. */
+  assignedAt = 0;
   /** The time at which the `minHold` of its latest holder ends. The key stays locked until then. */
   minHoldEnd = -Infinity;
   /** The token that its holder has from another key of its call. A hand-off would give the next one a smaller one. */

@@ -27,9 +27,13 @@ export class KeptKeys {
     return kept;
   }
 
+  find(backend: Backend, key: string): KeptKey | undefined {
+    return this.#stores?.get(backend)?.get(key);
+  }
+
   /** Must be called when a call has ended, with or without its keys. */
   serve(backend: Backend, keys: readonly string[]): void {
-    for (const key of keys) this.#stores?.get(backend)?.get(key)?.serve();
+    for (const key of keys) this.find(backend, key)?.serve();
   }
 }
 

@@ -1,5 +1,7 @@
+import type { Channel } from 'node:diagnostics_channel';
 import { AsyncContext } from '../../../utils/async-context.js';
 import { deferErrors } from '../../../utils/deferred-errors.js';
+import { nextMoment } from '../../../utils/moment.js';
 import { isThenable } from '../../../utils/thenable.js';
 import type { Clock } from '../../contract/index.js';
 import { LockLostError } from '../../errors/index.js';
@@ -27,6 +29,18 @@ export class TransactionScope {
   /** Returns the scope of the running code, if that is a part of a transaction. */
   static current(): TransactionScope | undefined {
     return scopes.get()?.active;
+  }
+
+  /**
+   * Runs the code that follows each message of a channel in the callback of a transaction, if `begin` returns one.
+   *
+   * @returns a function that stops that
+   */
+  static bindTo<M>(channel: Channel<M, unknown>, begin: (message: M) => Transaction | undefined): () => void {
+    return scopes.bindTo(channel, (message) => {
+      const transaction = begin(message);
+      return transaction && new TransactionScope(transaction, 'callback');
+    });
   }
 
   /** This scope or, once it has ended, the nearest one around it that has not. */
@@ -65,6 +79,7 @@ export function startingTransactions(): Transaction[] {
  * An inner transaction passes them on to the outer one, because its calls may have written through either.
  */
 export class Transaction implements Keeper {
+  readonly since = nextMoment();
   isOpen = true;
   outer: TransactionScope | undefined = TransactionScope.current();
   /** Shared with the outer transactions. */
@@ -93,7 +108,7 @@ export class Transaction implements Keeper {
       outcome = new TransactionScope(transaction, 'hooks').run(() => transact(transaction));
     } finally {
       // The transactions of a synchronous SQLite driver return their result.
-      if (!isThenable(outcome)) void transaction.#end();
+      if (!isThenable(outcome)) void transaction.end();
     }
     return isThenable(outcome) ? transaction.#endAfter(outcome) : outcome;
   }
@@ -128,8 +143,24 @@ export class Transaction implements Keeper {
     for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options.onLost);
   }
 
+  get outermost(): Transaction {
+    return this.outer?.active?.transaction.outermost ?? this;
+  }
+
   isWithin(other: CallerTransaction): boolean {
     return this === other || (this.outer?.active?.transaction.isWithin(other) ?? false);
+  }
+
+  /** @returns the release, or `undefined` if there is nothing to wait for */
+  end(): Promise<unknown> | undefined {
+    this.isOpen = false;
+    while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
+    const parent = this.outer?.transaction;
+    const kept = [...this.kept];
+    if (parent !== undefined) for (const key of kept) key.passTo(parent);
+    const released = parent || kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
+    this.#ended?.resolve(released);
+    return released;
   }
 
   #lossAfterCommit(result: unknown): LockLostError | undefined {
@@ -142,19 +173,7 @@ export class Transaction implements Keeper {
     try {
       return (result = await outcome);
     } finally {
-      await deferErrors(result, this.#end());
+      await deferErrors(result, this.end());
     }
-  }
-
-  /** @returns the release, or `undefined` if there is nothing to wait for */
-  #end(): Promise<unknown> | undefined {
-    this.isOpen = false;
-    while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
-    const parent = this.outer?.transaction;
-    const kept = [...this.kept];
-    if (parent !== undefined) for (const key of kept) key.passTo(parent);
-    const released = parent || kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
-    this.#ended?.resolve(released);
-    return released;
   }
 }

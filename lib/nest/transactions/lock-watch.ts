@@ -1,0 +1,62 @@
+import { limitOf } from '../../core/engine/calls/lock-request.js';
+import type { Lock, LockBody } from '../../core/engine/holding/lock.js';
+import { enclosingTransactions, type Transaction } from '../../core/engine/transactions/transaction.js';
+import { optionError } from '../../core/options/index.js';
+import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { keepsSnapshot } from './isolation.js';
+import { OLD_SNAPSHOT } from './refusals.js';
+import type { LockUse } from './unsafe-calls.js';
+import { watchedDrivers } from './watch-drivers.js';
+import { WatchedCall } from './watched-call.js';
+import { driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
+
+/** Checks one locked call against what the drivers show of its transactions. */
+export class LockWatch {
+  /** It stays `false` for a call that only re-enters its keys, and is checked as a part of their holder. */
+  #isGranted = false;
+  #stale: Set<DriverTransaction> | undefined;
+
+  private constructor(
+    private readonly runtime: LockRuntime,
+    private readonly use: LockUse,
+    private readonly ignoresSnapshot: boolean,
+  ) {}
+
+  static of(runtime: LockRuntime, use: LockUse): LockWatch | undefined {
+    if (watchedDrivers.size === 0) return undefined;
+    const options = runtime.resolve(use.options, use.callSite);
+    const isExempt = !options.enabled || options.ignoreTransaction || limitOf(options) > 1;
+    return isExempt ? undefined : new LockWatch(runtime, use, options.ignoreSnapshot);
+  }
+
+  /** Refuses the call if its innermost transaction has an older snapshot. An outer one fails it only if it is used. */
+  readonly onGranted = (grantedAt: number): Promise<void> | undefined => {
+    this.#isGranted = true;
+    if (this.ignoresSnapshot) return undefined;
+    const owners = [...enclosingTransactions(), this.use.handler?.context];
+    const nested = owners.map(driverTransactionsOf).filter(({ length }) => length > 0);
+    const older = nested.flat().filter(({ snapshotAt = Infinity }) => snapshotAt < grantedAt);
+    return older.length === 0 ? undefined : this.#checkLevels(older, nested[0] ?? []);
+  };
+
+  run<T>(body: LockBody<T>, lock: Lock): ReturnType<LockBody<T>> {
+    if (!this.#isGranted) return body(lock);
+    const { callSite, handler } = this.use;
+    const onWorkIn = (transaction: Transaction): void => {
+      const backend = this.runtime.engine.backend(lock.store, callSite);
+      for (const key of lock.keys) transaction.keys.find(backend, key)?.addWriter(transaction);
+    };
+    const options = { kind: 'lock', callSite, handler, stale: this.#stale } as const;
+    // Only a call in an inner transaction can work in one that does not count as a writer of its keys yet.
+    const isNested = enclosingTransactions().length > 1;
+    return WatchedCall.run(isNested ? { ...options, onWorkIn } : options, () => body(lock));
+  }
+
+  async #checkLevels(older: readonly DriverTransaction[], innermost: readonly DriverTransaction[]): Promise<void> {
+    for (const transaction of older) {
+      if (!(await keepsSnapshot(transaction))) continue;
+      if (innermost.includes(transaction)) throw optionError(this.use.callSite, OLD_SNAPSHOT);
+      (this.#stale ??= new Set()).add(transaction);
+    }
+  }
+}

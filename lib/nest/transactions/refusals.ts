@@ -1,0 +1,33 @@
+// The messages for a call whose lock or record a transaction would defeat.
+
+const UNRELATED = 'If the lock protects nothing that the transaction reads or writes, set ignoreTransaction: true';
+
+const KEEP_LOCKS =
+  'Wrap that transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
+  "If it is an ORM's callback, it is enough to make the ORM's instance a provider. " +
+  `Or replace this lock with lockInTransaction(), in all code that uses its key. ${UNRELATED}`;
+
+const IGNORE_SNAPSHOT =
+  'Set ignoreSnapshot: true instead if it reads the protected data only with FOR UPDATE, if all that write that data are ' +
+  `SERIALIZABLE, or, except on MySQL, if it updates all that it reads under the lock. ${UNRELATED}`;
+
+export const UNSAFE_LEVEL =
+  "it was called in a transaction with REPEATABLE READ (MySQL's default) or PostgreSQL's SERIALIZABLE, in which one earlier read " +
+  "hides the commit of the lock's previous holder. Begin that transaction with READ COMMITTED. If you have set that level where the " +
+  `module cannot see it, wrap the transaction in keepLocks(() => …, { isolationLevel: 'READ COMMITTED' }). ${IGNORE_SNAPSHOT}`;
+
+export const OLD_SNAPSHOT =
+  "its transaction has a snapshot from before the lock, which hides the commit of the lock's previous holder. That is so after " +
+  "any query with REPEATABLE READ (MySQL's default), with PostgreSQL's SERIALIZABLE, and on MongoDB. Acquire all locks before " +
+  `the transaction's first query, or begin an SQL transaction with READ COMMITTED. ${IGNORE_SNAPSHOT}`;
+
+export const PASSED_UNFOLLOWED = `an argument is an open transaction whose commit the module cannot see, so the lock would end before it. ${KEEP_LOCKS}`;
+
+export const USED_UNFOLLOWED = `it has used a transaction that began before it, and whose commit the module cannot see, so the lock would end before it. ${KEEP_LOCKS}`;
+
+export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that transaction was rolled back. ${KEEP_LOCKS}`;
+
+export const RECORD_IN_TRANSACTION =
+  'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +
+  'inside the call, or use onceInTransaction(), which starts without records. If a rollback does not undo the work, ' +
+  'as with a charge or an e-mail, set ignoreTransaction: true';

@@ -1,0 +1,80 @@
+import { TransactionScope, type Transaction } from '../../core/engine/transactions/transaction.js';
+import type { LockOptionsError } from '../../core/errors/index.js';
+import { optionError } from '../../core/options/index.js';
+import { AsyncContext } from '../../utils/async-context.js';
+import { nextMoment } from '../../utils/moment.js';
+import type { CurrentRequest } from '../interceptors/current-request.js';
+import { RECORD_IN_TRANSACTION, USED_UNFOLLOWED } from './refusals.js';
+
+const calls = new AsyncContext<WatchedCall>('call');
+
+interface WatchedCallOptions {
+  readonly kind: 'lock' | 'record';
+  readonly callSite: string;
+  /** Set for a handler, whose lock or record outlasts its interceptors, and so a transaction that they commit. */
+  readonly handler: CurrentRequest | undefined;
+  /** The transactions of drivers whose snapshot is older than its lock. */
+  readonly stale?: ReadonlySet<object> | undefined;
+  /** Called when it works in a followed transaction. */
+  readonly onWorkIn?: ((transaction: Transaction) => void) | undefined;
+}
+
+/** The body of a locked or idempotent call, as the statements that it sends see it. */
+export class WatchedCall {
+  readonly since = nextMoment();
+  readonly transaction: Transaction | undefined = TransactionScope.current()?.transaction;
+  /** The call outlasts the transactions that have begun after this moment. */
+  readonly coversSince: number;
+  readonly kind: WatchedCallOptions['kind'];
+  readonly callSite: string;
+  readonly isHandler: boolean;
+  readonly stale: WatchedCallOptions['stale'];
+  readonly onWorkIn: WatchedCallOptions['onWorkIn'];
+  outer: WatchedCall | undefined = WatchedCall.current();
+  hasEnded = false;
+  /** Whether a statement that may be another caller's has used a transaction that it does not outlast. */
+  isSuspected = false;
+  /** Whether a statement in its async context was in order. */
+  hasOtherWork = false;
+  #problem: string | undefined;
+
+  private constructor({ kind, callSite, handler, stale, onWorkIn }: WatchedCallOptions) {
+    this.kind = kind;
+    this.callSite = callSite;
+    this.isHandler = handler !== undefined;
+    this.stale = stale;
+    this.onWorkIn = onWorkIn;
+    this.coversSince = Math.min(this.transaction?.outermost.since ?? this.since, handler?.since ?? this.since);
+    while (this.outer?.hasEnded) this.outer = this.outer.outer;
+  }
+
+  /** Returns the innermost call that has led to the running code. It may have ended. */
+  static current(): WatchedCall | undefined {
+    return calls.get();
+  }
+
+  /** Runs a body. It fails with the refusal of a statement, even if an ORM has wrapped that, or the body has caught it. */
+  static async run<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
+    const call = new WatchedCall(options);
+    let result: T;
+    try {
+      result = await calls.run(call, () => Promise.resolve(body()));
+    } catch (error) {
+      throw call.#problem === undefined ? error : call.refuse();
+    } finally {
+      call.hasEnded = true;
+    }
+    // Another caller's statement gets into this context only behind one of the call's own.
+    if (call.#problem !== undefined || (call.isSuspected && !call.hasOtherWork)) throw call.refuse();
+    return result;
+  }
+
+  /** Returns a new error each time, because some libraries rewrite the message of a statement's error. */
+  refuse(problem = this.kind === 'lock' ? USED_UNFOLLOWED : RECORD_IN_TRANSACTION): LockOptionsError {
+    return optionError(this.callSite, (this.#problem ??= problem));
+  }
+
+  isWithin(other: WatchedCall): boolean {
+    return this === other || (this.outer?.isWithin(other) ?? false);
+  }
+}

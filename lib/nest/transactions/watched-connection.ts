@@ -1,0 +1,111 @@
+import { getCallSites } from 'node:util';
+import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
+import { optionError } from '../../core/options/index.js';
+import type { DriverConnection, Step } from '../../sql-access/libraries/common/driver.js';
+import { nextMoment } from '../../utils/moment.js';
+import { CurrentRequest } from '../interceptors/current-request.js';
+import { LEFT_OPEN, OLD_SNAPSHOT } from './refusals.js';
+import { WatchedCall } from './watched-call.js';
+
+/** A transaction, as its driver shows it. */
+export interface DriverTransaction {
+  readonly dialect: DriverConnection['dialect'];
+  readonly tx: object;
+  readonly since: number;
+  /** The `Transaction` in which it has begun, or else the `ExecutionContext` whose interceptor has begun it. */
+  readonly owner: object | undefined;
+  /** The call in which it has begun. */
+  readonly begunIn: WatchedCall | undefined;
+  /** The innermost lock in which it has both begun and worked. */
+  lock?: WatchedCall;
+  /** The moment of its first statement that may have taken a snapshot. */
+  snapshotAt?: number;
+  /** The level that a statement has set. Otherwise, the server is asked once. */
+  level?: unknown;
+}
+
+const connectionsOfOwner = new WeakMap<object, Set<WatchedConnection>>();
+
+/** Returns the owner of a transaction that the running code begins. */
+export const currentOwner = (): object | undefined =>
+  TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
+
+/** Returns the open transactions that have begun in a `Transaction`, or in the interceptors of an `ExecutionContext`. */
+export function driverTransactionsOf(owner: object | undefined): DriverTransaction[] {
+  const connections = [...((owner && connectionsOfOwner.get(owner)) ?? [])];
+  return connections.flatMap(({ open }) => (open && open.owner === owner ? [open] : []));
+}
+
+/** Follows the transactions of one connection, and refuses the statements that would defeat a lock or a record. */
+export class WatchedConnection {
+  /** Unless the connection is in a transaction, the one that its last statement may have begun. */
+  #current: DriverTransaction | undefined;
+
+  constructor(private readonly connection: DriverConnection) {}
+
+  get open(): DriverTransaction | undefined {
+    return this.connection.state() === 'open' ? this.#current : undefined;
+  }
+
+  admit({ kind, level }: Step): Error | undefined {
+    const { open } = this;
+    if (kind === 'commit' || kind === 'rollback') {
+      // Not at the reply: the connection's next user can queue a statement before that.
+      this.#current = undefined;
+      return open && kind === 'commit' ? refusalOfCommit(open) : undefined;
+    }
+    const transaction = open ?? this.#begin(kind === 'control' || level !== undefined);
+    if (level !== undefined) transaction.level = level;
+    if (kind === 'control') return undefined;
+    for (let call = WatchedCall.current(); call !== undefined; call = call.outer) {
+      const refusal = call.hasEnded ? undefined : refusalOfWork(transaction, call, open !== undefined);
+      if (refusal !== undefined) return refusal;
+    }
+    transaction.snapshotAt ??= nextMoment();
+    return undefined;
+  }
+
+  #begin(isControl: boolean): DriverTransaction {
+    const { dialect, tx } = this.connection;
+    const previous = this.#current;
+    // An idle connection must not keep the request of its last query in memory.
+    const mayBegin = isControl || this.connection.state() === 'implicit';
+    const owner = mayBegin ? currentOwner() : undefined;
+    if (owner !== undefined) connectionsOfOwner.getOrInsertComputed(owner, () => new Set()).add(this);
+    // On MySQL, the level is set before the begin.
+    const level = dialect === 'mysql' && previous?.snapshotAt === undefined ? previous?.level : undefined;
+    const begunIn = mayBegin ? WatchedCall.current() : undefined;
+    return (this.#current = { dialect, tx, since: nextMoment(), owner, begunIn, level });
+  }
+}
+
+function refusalOfWork(transaction: DriverTransaction, call: WatchedCall, isOpen: boolean): Error | undefined {
+  const { since, owner, begunIn } = transaction;
+  if (since < call.since) {
+    // The statement is another caller's, which a shared queue has sent in this async context.
+    if (owner instanceof Transaction && owner.isOpen && !call.transaction?.isWithin(owner)) return undefined;
+    if (call.stale?.has(transaction)) return call.refuse(OLD_SNAPSHOT);
+    if (since < call.coversSince) {
+      if (!isSentByPrisma7()) return call.refuse();
+      call.isSuspected = true;
+      return undefined;
+    }
+    if (owner instanceof Transaction) call.onWorkIn?.(owner);
+  } else if (isOpen && call.kind === 'lock' && !call.isHandler && begunIn?.isWithin(call)) {
+    transaction.lock ??= call;
+  }
+  call.hasOtherWork = true;
+  return undefined;
+}
+
+function refusalOfCommit({ owner, lock }: DriverTransaction): Error | undefined {
+  // Background work that the call has started is not meant to be under its lock.
+  if (lock?.hasEnded && !lock.transaction?.outermost.isOpen && !WatchedCall.current()?.isWithin(lock))
+    return optionError(lock.callSite, LEFT_OPEN);
+  return owner instanceof Transaction && owner.commitsInCallback ? owner.refusalOfCommit() : undefined;
+}
+
+/** Prisma 7 sends all statements of one tick in the async context of the first. */
+function isSentByPrisma7(): boolean {
+  return getCallSites(30).some(({ scriptName }) => /@prisma[\\/]adapter-/.test(scriptName));
+}
