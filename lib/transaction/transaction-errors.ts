@@ -76,7 +76,7 @@ export function oldSnapshot(key: string): LockTransactionError {
   return new LockTransactionError(detail, 'conflict', 'usable', { key, cause: undefined });
 }
 
-/** Creates the error for a level with one snapshot on PostgreSQL, where the call itself takes the snapshot before it waits. */
+/** Creates the error for a level with one snapshot on PostgreSQL, where the call itself takes it before it waits. */
 export function snapshotLevel(callSite: string, level: string): LockOptionsError {
   return optionError(
     callSite,

@@ -53,7 +53,7 @@ export class WatchedCall {
     return calls.get();
   }
 
-  /** Runs a body. It fails with the refusal of a statement, even if an ORM has wrapped that, or the body has caught it. */
+  /** Runs a body. It fails with the refusal of a statement, even if that was wrapped by an ORM, or caught. */
   static async run<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
     const call = new WatchedCall(options);
     let result: T;

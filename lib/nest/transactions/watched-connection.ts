@@ -30,7 +30,7 @@ const connectionsOfOwner = new WeakMap<object, Set<WatchedConnection>>();
 export const currentOwner = (): object | undefined =>
   TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
 
-/** Returns the open transactions that have begun in a `Transaction`, or in the interceptors of an `ExecutionContext`. */
+/** Returns the open transactions of an owner. */
 export function driverTransactionsOf(owner: object | undefined): DriverTransaction[] {
   const connections = [...((owner && connectionsOfOwner.get(owner)) ?? [])];
   return connections.flatMap(({ open }) => (open && open.owner === owner ? [open] : []));

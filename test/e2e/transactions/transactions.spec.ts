@@ -107,6 +107,16 @@ describe('the transactions of a library', () => {
   });
 });
 
+it('the start-up names the drivers that it watches', async () => {
+  const log = jest.fn();
+  const started = async () => (await compile({}, Object.assign(new ErrorLog(), { log }))).init();
+  await started();
+  expect(log).toHaveBeenCalledWith(expect.stringContaining('watches: none.'), 'LockModule');
+  await import('pg');
+  await started();
+  expect(log).toHaveBeenCalledWith(expect.stringContaining('watches: pg.'), 'LockModule');
+});
+
 describe('a rollback for a lost lock', () => {
   it('leaves no record, although the method has completed', async () => {
     const db = dummyKysely();

@@ -470,6 +470,21 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
       };
     }
 
+    it.each([
+      ['REQUIRED', 'Insufficient funds'],
+      ['NESTED', 'Insufficient funds'],
+      ['REQUIRES_NEW', expect.stringContaining('The transaction of its caller keeps the key')],
+      ['NOT_SUPPORTED', expect.stringContaining('The transaction of its caller keeps the key')],
+    ])('is lent under the propagation %s of nestjs-cls only to the same transaction', async (propagation, outcome) => {
+      const { db } = await opened<DataSource>('TypeORM');
+      const { imports, manager } = DECORATORS['nestjs-cls'](db);
+      const app = await start(ledgerOf(ORMS['TypeORM']!.query), { imports }, { wait: '50ms' });
+      const [host, id, options] = [cls.TransactionHost.getInstance(), randomUUID(), { isolationLevel: COMMITTED }];
+      const withdraw = () => app.get(Accounts).withdraw(manager(), id);
+      const again = () => host.withTransaction(propagation as never, options as never, withdraw).catch(String);
+      expect(await host.withTransaction(options as never, () => withdraw().then(again))).toEqual(outcome);
+    });
+
     describe.each(Object.entries(DECORATORS))('with @Transactional() of %s', (_, setUp) => {
       it.each(['alone', 'above', 'below'])('on the caller lasts until the commit, if the lock is %s', async (order) => {
         const { db } = await opened<DataSource>('TypeORM');

@@ -76,7 +76,7 @@ export class CallChain {
 /** Whether the running code has a lock of any engine that is not known to be lost. */
 export const isUnderAnyLock = (): boolean => allEntries().some(({ holds }) => holds.lostError === undefined);
 
-/** Returns the loss of a lock around the running code that forbids a commit. A key that was locked again is not lost. */
+/** Returns a loss that forbids the running code to commit. A key that an inner call has locked again is not lost. */
 export function lossInCallChain(): LockLostError | undefined {
   const inner: Hold[] = [];
   for (const { holds, onLost } of allEntries()) {

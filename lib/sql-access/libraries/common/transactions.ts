@@ -2,7 +2,7 @@ import { isObject } from '../../../core/options/index.js';
 import type { Members } from '../../../utils/members.js';
 import type { Args, Around } from '../../../utils/method-wrappers.js';
 
-/** Runs the call of a listener outside a transaction that has ended, but that its library's async context still names. */
+/** Runs a listener's call outside a transaction that has ended, but that its library's async context still names. */
 export type Exit = (call: () => Promise<unknown>) => unknown;
 
 /** Runs a part of a listener with another exit from the sender's transaction of `library`, if it has inherited one. */
