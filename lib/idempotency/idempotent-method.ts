@@ -105,7 +105,8 @@ export function wrap(
       // An Observable has its effect on subscription, which must happen under the lease.
       return lastValueFrom(result.pipe(tap(() => (emitted += 1))), { defaultValue: undefined });
     };
-    const body = () => runtime.watch(idempotent, (request ?? lockScope) ? current : undefined, run);
+    // A route is recorded with its response, and so after any transaction around it.
+    const body = isRoute ? run : () => runtime.watch(idempotent, lockScope && current, run);
     const refuseLostValues = (): void => {
       if (emitted <= 1 || (isHandler && !sendsEveryValue(current.context)) || isEventHandler(declared())) return;
       throw optionError(

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { Injectable, UseInterceptors, type NestInterceptor } from '@nestjs/common';
+import { Controller, Injectable, Post, UseInterceptors, type NestInterceptor } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import type { TestingModule } from '@nestjs/testing';
 import type { Pool } from 'mysql2';
@@ -7,7 +7,8 @@ import { randomUUID } from 'node:crypto';
 import { once, type EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { lastValueFrom, of } from 'rxjs';
+import { lastValueFrom, of, tap } from 'rxjs';
+import request from 'supertest';
 import { Idempotent, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { DistributedLock, keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
@@ -209,6 +210,35 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       expect(await locks.withLock('a', () => work())).toBe('paid');
       await committed;
     });
+
+    /** Serves a route under a global interceptor. */
+    async function serve(decorator: MethodDecorator, work: () => Promise<unknown>, interceptor: NestInterceptor) {
+      @Controller()
+      class Routes {
+        @Post()
+        @decorator
+        handle(): Promise<unknown> {
+          return work();
+        }
+      }
+      const module = await compileBank(
+        ledgerOf(async () => []),
+        { controllers: [Routes] },
+      );
+      const app = await module.createNestApplication().useGlobalInterceptors(interceptor).init();
+      cleanUps.push(() => app.close());
+      return { locks: app.get(LockService), post: () => request(app.getHttpServer()).post('/') };
+    }
+
+    it.each([DistributedLock('a'), Idempotent(() => 'a', { name: 'route', scope: 'global' })])(
+      'of a route may use the transaction of a global interceptor',
+      async (decorator) => {
+        const { sql, work } = await start();
+        Handlers.transaction = (body) => sql('BEGIN').then(() => body().finally(() => sql('COMMIT')));
+        const { post } = await serve(decorator, work, Handlers.interceptor);
+        await post().expect(201, 'paid');
+      },
+    );
 
     it('refuses a query without a callback through its own event', async () => {
       const { connection, sql, locks } = await start();

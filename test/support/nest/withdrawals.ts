@@ -57,11 +57,12 @@ export class Accounts {
 /** Compiles an application with {@link Accounts}. */
 export function compileBank(
   ledger: Ledger,
-  { imports = [], providers = [] }: ModuleMetadata,
+  { imports = [], providers = [], controllers = [] }: ModuleMetadata,
   options: Partial<LockModuleOptions> = {},
 ): Promise<TestingModule> {
   return Test.createTestingModule({
     imports: [lockModule(options), IdempotencyModule.forRoot({ records: memoryRecords() }), ...imports],
+    controllers,
     providers: [Accounts, { provide: 'ledger', useValue: ledger }, ...providers],
   })
     .setLogger(silent)
