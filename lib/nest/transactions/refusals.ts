@@ -4,7 +4,7 @@ const UNRELATED = 'If the lock protects nothing that the transaction reads or wr
 
 const KEEP_LOCKS =
   'Wrap that transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
-  "If it is an ORM's callback, it is enough to make the ORM's instance a provider. " +
+  "If it is the callback of a supported ORM, it is enough to make the ORM's instance a provider. " +
   `Or replace this lock with lockInTransaction(), in all code that uses its key. ${UNRELATED}`;
 
 const IGNORE_SNAPSHOT =
@@ -25,7 +25,7 @@ export const PASSED_UNFOLLOWED = `an argument is an open transaction whose commi
 
 export const USED_UNFOLLOWED = `it has used a transaction that began before it, and whose commit the module cannot see, so the lock would end before it. ${KEEP_LOCKS}`;
 
-export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that transaction was rolled back. ${KEEP_LOCKS}`;
+export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that was rolled back. ${KEEP_LOCKS}`;
 
 export const RECORD_IN_TRANSACTION =
   'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +

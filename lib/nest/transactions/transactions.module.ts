@@ -29,7 +29,9 @@ export class LockTransactionsModule implements OnApplicationShutdown {
       afterInit() {
         watchDrivers();
         followProviders(discovery);
-        const drivers = [...watchedDrivers].join(', ') || 'none. It finds pg, mysql2 and mongodb, except in a bundle';
+        const drivers =
+          [...watchedDrivers].join(', ') ||
+          'none. It finds pg, mysql2 and mongodb if they are loaded by now, and not bundled';
         logger.log(`The database drivers whose transactions the module watches: ${drivers}.`);
       },
     });

@@ -1,4 +1,8 @@
-import { TransactionScope, type Transaction } from '../../core/engine/transactions/transaction.js';
+import {
+  startingTransactions,
+  TransactionScope,
+  type Transaction,
+} from '../../core/engine/transactions/transaction.js';
 import type { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
@@ -23,6 +27,8 @@ interface WatchedCallOptions {
 export class WatchedCall {
   readonly since = nextMoment();
   readonly transaction: Transaction | undefined = TransactionScope.current()?.transaction;
+  /** The transactions that keep its lock. */
+  readonly keepers = startingTransactions();
   /** The call outlasts the transactions that have begun after this moment. */
   readonly coversSince: number;
   readonly kind: WatchedCallOptions['kind'];

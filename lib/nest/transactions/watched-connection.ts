@@ -16,7 +16,7 @@ export interface DriverTransaction {
   readonly owner: object | undefined;
   /** The call in which it has begun. */
   readonly begunIn: WatchedCall | undefined;
-  /** The innermost lock in which it has both begun and worked. */
+  /** A lock under which it has worked, and before whose end it must commit. */
   lock?: WatchedCall;
   /** The moment of its first statement that may have taken a snapshot. */
   snapshotAt?: number;
@@ -81,26 +81,27 @@ export class WatchedConnection {
 
 function refusalOfWork(transaction: DriverTransaction, call: WatchedCall, isOpen: boolean): Error | undefined {
   const { since, owner, begunIn } = transaction;
+  const isFollowed = owner instanceof Transaction && call.transaction?.isWithin(owner) === true;
   if (since < call.since) {
     // The statement is another caller's, which a shared queue has sent in this async context.
-    if (owner instanceof Transaction && owner.isOpen && !call.transaction?.isWithin(owner)) return undefined;
+    if (owner instanceof Transaction && owner.isOpen && !isFollowed) return undefined;
     if (call.stale?.has(transaction)) return call.refuse(OLD_SNAPSHOT);
     if (since < call.coversSince) {
       if (!isSentByPrisma7()) return call.refuse();
       call.isSuspected = true;
       return undefined;
     }
-    if (owner instanceof Transaction) call.onWorkIn?.(owner);
-  } else if (isOpen && call.kind === 'lock' && !call.isHandler && begunIn?.isWithin(call)) {
-    transaction.lock ??= call;
+    if (isFollowed) call.onWorkIn?.(owner);
   }
+  const isItsOwn = isOpen && (isFollowed || begunIn?.isWithin(call));
+  if (isItsOwn && call.kind === 'lock' && !call.isHandler) transaction.lock ??= call;
   call.hasOtherWork = true;
   return undefined;
 }
 
 function refusalOfCommit({ owner, lock }: DriverTransaction): Error | undefined {
   // Background work that the call has started is not meant to be under its lock.
-  if (lock?.hasEnded && !lock.transaction?.outermost.isOpen && !WatchedCall.current()?.isWithin(lock))
+  if (lock?.hasEnded && !lock.keepers.some(({ isOpen }) => isOpen) && !WatchedCall.current()?.isWithin(lock))
     return optionError(lock.callSite, LEFT_OPEN);
   return owner instanceof Transaction && owner.commitsInCallback ? owner.refusalOfCommit() : undefined;
 }

@@ -1,6 +1,7 @@
 import type { EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import { hasMethod, isObject } from '../../core/options/index.js';
+import { withCurrentValues } from '../../utils/async-context.js';
 import { inherits, prototypeWith } from '../../utils/members.js';
 import { wrap } from '../../utils/method-wrappers.js';
 import { MYSQL_PLAIN, MYSQL_STATUS } from '../results.js';
@@ -59,6 +60,8 @@ interface Command extends EventEmitter {
   readonly sql?: string;
   /** Of a statement that the application has prepared. */
   readonly statement?: { readonly query: string };
+  /** Of `changeUser()`, which rolls back. */
+  readonly user?: string;
   onResult?: (error: unknown, ...reply: unknown[]) => void;
 }
 
@@ -66,6 +69,7 @@ interface Command extends EventEmitter {
 export const mysql2Driver: Driver = {
   name: 'mysql2',
   file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?connection\.js$/,
+  pool: { file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?pool\.js$/, method: 'getConnection' },
   watch(Connection, open) {
     const prototype = prototypeWith(Connection, 'addCommand');
     const connections = new WeakMap<Mysql2Connection, Admit>();
@@ -78,7 +82,7 @@ export const mysql2Driver: Driver = {
       });
     wrap(prototype, ['addCommand'], (send, args, self) => {
       const [connection, command] = [self as Mysql2Connection, args[0] as Command];
-      const { sql = command.statement?.query, onResult } = command;
+      const { sql = command.user === undefined ? command.statement?.query : 'ROLLBACK', onResult } = command;
       if (sql === undefined) return send(args);
       const step = stepOf(sql);
       const refusal = connections.getOrInsertComputed(connection, watchConnection)(step);
@@ -92,13 +96,13 @@ export const mysql2Driver: Driver = {
         else queueMicrotask(fail);
         return command;
       }
-      if (onResult && connection.serverStatus === undefined) {
-        command.onResult = (error, ...reply) => {
-          const { serverStatus } = Object(reply[0]) as Mysql2Connection;
-          if (serverStatus !== undefined) replied.set(connection, serverStatus);
-          onResult.call(command, error, ...reply);
-        };
-      }
+      if (step.kind === 'commit' || step.kind === 'rollback') replied.delete(connection);
+      if (onResult === undefined) return send(args);
+      command.onResult = withCurrentValues((error: unknown, ...reply: unknown[]) => {
+        const { serverStatus } = Object(Array.isArray(reply[0]) ? reply[0].at(-1) : reply[0]) as Mysql2Connection;
+        if (serverStatus !== undefined) replied.set(connection, serverStatus);
+        onResult.call(command, error, ...reply);
+      });
       return send(args);
     });
     return prototype !== undefined;

@@ -3,7 +3,7 @@ import { call, inherits, prototypeWith } from '../../utils/members.js';
 import { wrap } from '../../utils/method-wrappers.js';
 import { PG_PLAIN } from '../results.js';
 import { has, type Client, type Statement } from './common/client.js';
-import { stepOf, type Admit, type Driver } from './common/driver.js';
+import { bindCallback, stepOf, type Admit, type Driver } from './common/driver.js';
 import type { Transactions } from './common/transactions.js';
 import { MOCK_ADVICE, notATransaction } from './common/unusable.js';
 
@@ -50,6 +50,7 @@ interface PgQuery {
 export const pgDriver: Driver = {
   name: 'pg',
   file: /[\\/]pg[\\/]lib[\\/]client\.js$/,
+  pool: { file: /[\\/]pg-pool[\\/]index\.js$/, method: 'connect' },
   watch(Client, open) {
     const prototype = prototypeWith(Client, 'query');
     const clients = new WeakMap<PgClient, Admit>();
@@ -64,7 +65,7 @@ export const pgDriver: Driver = {
       const [client, query] = [self as PgClient, Object(args[0]) as PgQuery];
       const step = stepOf(typeof args[0] === 'string' ? args[0] : query.text);
       const refusal = clients.getOrInsertComputed(client, watchClient)(step);
-      if (refusal === undefined) return send(args);
+      if (refusal === undefined) return send(bindCallback(args));
       const ended = Promise.allSettled([step.kind === 'commit' && send(['ROLLBACK'])]);
       const callback = [...args, query.callback].find((arg) => typeof arg === 'function');
       if (query.submit === undefined && callback === undefined) return ended.then(() => Promise.reject(refusal));

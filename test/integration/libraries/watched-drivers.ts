@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { once, type EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { lastValueFrom, of, tap } from 'rxjs';
+import { lastValueFrom, of } from 'rxjs';
 import request from 'supertest';
 import { Idempotent, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { DistributedLock, keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
@@ -139,6 +139,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
           return keepLocks(inner, { isolationLevel: COMMITTED });
         });
       expect(await nested('REPEATABLE READ', (_, inner) => inner)).toBe('paid');
+      expect(await nested(COMMITTED, (outer) => outer)).toBe('paid');
       await expect(nested('REPEATABLE READ', (outer) => outer)).rejects.toThrow(OLD_SNAPSHOT);
     });
 
@@ -267,6 +268,59 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       expect([await rows(left), await rows(background)]).toEqual([0, 1]);
     });
 
+    it('rolls back a transaction that outlasts keepLocks()', async () => {
+      const { sql, locks, work } = await start();
+      await keepLocks(() => sql('BEGIN').then(() => locks.withLock('a', () => work())));
+      await expect(sql('COMMIT')).rejects.toThrow('left a transaction open');
+    });
+
+    it('is refused in the next transaction of a chain', async () => {
+      const { sql, locks, work } = await start();
+      await sql('BEGIN').then(() => sql('COMMIT AND CHAIN'));
+      await expect(locks.withLock('a', () => work())).rejects.toThrow(UNFOLLOWED);
+      await sql('ROLLBACK');
+    });
+
+    it('is refused in the callback of another query', async () => {
+      const { connection, sql, locks } = await start();
+      await sql('BEGIN');
+      const other = (await start()).connection;
+      const nested = () =>
+        new Promise((resolve) => other.query('SELECT 1', () => connection.query('SELECT 1', resolve)));
+      await expect(locks.withLock('a', nested)).rejects.toThrow(UNFOLLOWED);
+      await sql('ROLLBACK');
+    });
+
+    it('is not blamed for the transaction of a callback that receives its connection', async () => {
+      const { locks } = await start();
+      const library = await LIBRARIES[dialect][dialect === 'mysql' ? 'mysql2 with callbacks' : 'pg']!({
+        ...address(),
+        connections: 1,
+      });
+      cleanUps.push(() => library.close());
+      type Client = { release(): void; query(text: string, done: (error: unknown) => void): void };
+      const pool = library.db as unknown as Record<string, (done: (error: unknown, client: Client) => void) => void>;
+      const connect = pool[dialect === 'mysql' ? 'getConnection' : 'connect']!.bind(pool);
+      const [held, begun] = [new Gate(), Promise.withResolvers<Client>()];
+      const holder = locks.withLock('a', async () => {
+        const client = await promisify(connect)();
+        await held.pass();
+        client.release();
+        await begun.promise;
+      });
+      await held.reached;
+      connect((_, client) => {
+        const send = promisify(client.query.bind(client));
+        begun.resolve(send('BEGIN').then(() => send('SELECT 1').then(() => client)));
+      });
+      held.open();
+      await holder;
+      const client = await begun.promise;
+      await expect(
+        promisify(client.query.bind(client))('COMMIT').finally(() => client.release()),
+      ).resolves.toBeDefined();
+    });
+
     it.each<[IsolationLevel, boolean, unknown]>([
       ['REPEATABLE READ', true, expect.stringMatching(OLD_SNAPSHOT)],
       ['REPEATABLE READ', false, 'paid'],
@@ -274,7 +328,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
     ])('sees the snapshot at %s, after a read: %s', async (level, readsFirst, outcome) => {
       const { app, sql, locks, work, rows } = await start();
       Handlers.transaction = async (body) => {
-        const steps = [`SET TRANSACTION ISOLATION LEVEL ${level}`, 'BEGIN'];
+        const steps = [`SET TRANSACTION ISOLATION LEVEL ${level}`, '/* checkout */ BEGIN'];
         for (const text of dialect === 'mysql' ? steps : steps.reverse()) await sql(text);
         if (readsFirst) await rows('a');
         return body().finally(() => sql('COMMIT'));
@@ -324,7 +378,9 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       Object.defineProperty(connection, 'serverStatus', { get: () => undefined, set: () => undefined });
       await sql('BEGIN');
       await expect(locks.withLock('a', () => work())).rejects.toThrow(UNFOLLOWED);
-      await sql('ROLLBACK');
+      connection.query('ROLLBACK');
+      await sql('SELECT 1');
+      expect(await locks.withLock('a', () => work())).toBe('paid');
     });
   });
 }
