@@ -3,12 +3,22 @@ import type { Lock, LockBody } from '../../core/engine/holding/lock.js';
 import { enclosingTransactions, type Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { sleep, systemClock } from '../../utils/clock.js';
+import { endOfTurn } from '../../utils/end-of-turn.js';
 import { keepsSnapshot } from './isolation.js';
 import { OLD_SNAPSHOT } from './refusals.js';
 import type { LockUse } from './unsafe-calls.js';
 import { watchedDrivers } from './watch-drivers.js';
 import { WatchedCall } from './watched-call.js';
-import { driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
+import {
+  connectionsOf,
+  driverTransactionsOf,
+  type DriverTransaction,
+  type WatchedConnection,
+} from './watched-connection.js';
+
+/** A connection that has failed never reports the end of its transaction. */
+const COMMIT_TIMEOUT_MS = 5_000;
 
 /** Checks one locked call against what the drivers show of its transactions. */
 export class LockWatch {
@@ -49,7 +59,9 @@ export class LockWatch {
     const options = { kind: 'lock', callSite, handler, stale: this.#stale } as const;
     // Only a call in an inner transaction can work in one that does not count as a writer of its keys yet.
     const isNested = enclosingTransactions().length > 1;
-    return WatchedCall.run(isNested ? { ...options, onWorkIn } : options, () => body(lock));
+    const outcome = WatchedCall.run(isNested ? { ...options, onWorkIn } : options, () => body(lock));
+    const intercepted = connectionsOf(handler?.context);
+    return intercepted.length === 0 ? outcome : outcome.finally(() => afterCommits(intercepted));
   }
 
   async #checkLevels(older: readonly DriverTransaction[], innermost: readonly DriverTransaction[]): Promise<void> {
@@ -59,4 +71,12 @@ export class LockWatch {
       (this.#stale ??= new Set()).add(transaction);
     }
   }
+}
+
+/** Waits for a commit that an interceptor has started without awaiting it, as in `tap()`. */
+async function afterCommits(connections: readonly WatchedConnection[]): Promise<void> {
+  const deadline = systemClock.now() + COMMIT_TIMEOUT_MS;
+  await endOfTurn();
+  while (connections.some(({ isCommitting }) => isCommitting) && systemClock.now() < deadline)
+    await sleep(systemClock, 1);
 }

@@ -30,10 +30,14 @@ const connectionsOfOwner = new WeakMap<object, Set<WatchedConnection>>();
 export const currentOwner = (): object | undefined =>
   TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
 
+/** Returns the connections that an owner has used. */
+export const connectionsOf = (owner: object | undefined): WatchedConnection[] => [
+  ...((owner && connectionsOfOwner.get(owner)) ?? []),
+];
+
 /** Returns the open transactions of an owner. */
 export function driverTransactionsOf(owner: object | undefined): DriverTransaction[] {
-  const connections = [...((owner && connectionsOfOwner.get(owner)) ?? [])];
-  return connections.flatMap(({ open }) => (open && open.owner === owner ? [open] : []));
+  return connectionsOf(owner).flatMap(({ open }) => (open && open.owner === owner ? [open] : []));
 }
 
 /** Follows the transactions of one connection, and refuses the statements that would defeat a lock or a record. */
@@ -41,17 +45,25 @@ export class WatchedConnection {
   /** Unless the connection is in a transaction, the one that its last statement may have begun. */
   #current: DriverTransaction | undefined;
 
+  /** Whether a commit has been sent, and the connection has not been idle since. */
+  #isCommitting = false;
+
   constructor(private readonly connection: DriverConnection) {}
 
   get open(): DriverTransaction | undefined {
     return this.connection.state() === 'open' ? this.#current : undefined;
   }
 
+  get isCommitting(): boolean {
+    return (this.#isCommitting &&= this.connection.state() === 'open');
+  }
+
   admit({ kind, level }: Step): Error | undefined {
-    const { open } = this;
+    const { open, isCommitting } = this;
     if (kind === 'commit' || kind === 'rollback') {
       // Not at the reply: the connection's next user can queue a statement before that.
       this.#current = undefined;
+      this.#isCommitting = isCommitting || kind === 'commit';
       return open && kind === 'commit' ? refusalOfCommit(open) : undefined;
     }
     const transaction = open ?? this.#begin(kind === 'control' || level !== undefined);

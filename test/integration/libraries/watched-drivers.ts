@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { once, type EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { lastValueFrom, of } from 'rxjs';
+import { lastValueFrom, of, tap } from 'rxjs';
 import request from 'supertest';
 import { Idempotent, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { DistributedLock, keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
@@ -240,6 +240,22 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
         await post().expect(201, 'paid');
       },
     );
+
+    it('of a route outlasts a commit that its interceptor does not await', async () => {
+      const { sql, work } = await start();
+      const order: string[] = [];
+      const commit = async (): Promise<void> => {
+        // Delays the commit on the server.
+        await Promise.all([sql(dialect === 'mysql' ? 'DO SLEEP(0.1)' : 'SELECT pg_sleep(0.1)'), sql('COMMIT')]);
+        order.push('committed');
+      };
+      const { locks, post } = await serve(DistributedLock('a'), work, {
+        intercept: (_, next) => sql('BEGIN').then(() => next.handle().pipe(tap(() => void commit()))),
+      });
+      locks.on('released', () => void order.push('released'));
+      await post().expect(201, 'paid');
+      expect(order).toEqual(['committed', 'released']);
+    });
 
     it('refuses a query without a callback through its own event', async () => {
       const { connection, sql, locks } = await start();
