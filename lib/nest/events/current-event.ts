@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/contract/index.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
-import { startingTransactions } from '../../core/engine/transactions/transaction.js';
+import { startingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { LockShutdownError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS } from '../../core/runtime/lock-runtime.js';
@@ -17,6 +17,9 @@ interface CurrentEvent {
   /** By the object of their library. */
   readonly exits: ReadonlyMap<object, Exit>;
 }
+
+/** A call in a transaction of its own then starts regardless. It still cannot get a key that the sender keeps. */
+const WAIT_IN_TRANSACTION_MS = 5_000;
 
 const SENDER_HANGS =
   'it handles an event, and the transaction that has sent it is still open after 5 minutes. If the sender waits for this call, send the event with emitAsync()';
@@ -74,15 +77,17 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
   const { callSite, signal, clock, activities } = deferred;
   const event = events.get() as CurrentEvent;
   signal?.throwIfAborted();
-  const { promise: givenUp, reject: giveUp } = Promise.withResolvers<never>();
+  const { promise: cutShort, resolve: goOn, reject: giveUp } = Promise.withResolvers<void>();
   const interrupt = (): void => giveUp(new LockShutdownError());
   const activity = { call: {}, description: `an event for ${callSite}`, isWaiting: true, interrupt };
-  // A sender that waits for its listener by other means would otherwise hang.
-  const timer = clock.after(EVENT_WAIT_MS, () => giveUp(optionError(callSite, SENDER_HANGS)));
+  // Either wait can be a deadlock: a sender may need the rows or the connection of its listener's own transaction.
+  const timer = TransactionScope.current()
+    ? clock.after(WAIT_IN_TRANSACTION_MS, goOn)
+    : clock.after(EVENT_WAIT_MS, () => giveUp(optionError(callSite, SENDER_HANGS)));
   const stopListening = signal && onAbort(signal, () => giveUp(signal.reason));
   activities.add(activity);
   try {
-    await Promise.race([event.sendersEnded, givenUp]).finally(() => {
+    await Promise.race([event.sendersEnded, cutShort]).finally(() => {
       activity.isWaiting = false;
       timer.cancel();
       stopListening?.();

@@ -1,5 +1,6 @@
+import type { AsyncLocalStorage } from 'node:async_hooks';
 import { WORK, type Admit, type Driver } from '../../sql-access/libraries/common/driver.js';
-import type { Begins, Transactions } from '../../sql-access/libraries/common/transactions.js';
+import type { Begins, Exit, Transactions } from '../../sql-access/libraries/common/transactions.js';
 import { call, inherits, prototypeWith, type Members } from '../../utils/members.js';
 import { derive, wrap } from '../../utils/method-wrappers.js';
 
@@ -12,9 +13,20 @@ export const mongodbTransactions: Transactions = {
   },
 };
 
+interface Mongoose {
+  readonly base?: {
+    readonly transactionAsyncLocalStorage?: AsyncLocalStorage<{ session: { inTransaction(): boolean } } | undefined>;
+  };
+}
+
 /** For a connection of Mongoose, whose `transaction()` also starts a session, and for a `MongoClient`. */
 function follow(connection: unknown, begins: Begins): void {
-  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], begins()));
+  // With the option `transactionAsyncLocalStorage`, Mongoose keeps the session in the async context.
+  const exit: Exit = (start) => {
+    const storage = (connection as Mongoose).base?.transactionAsyncLocalStorage;
+    return storage?.getStore()?.session.inTransaction() === false ? storage.run(undefined, start) : start();
+  };
+  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], begins(undefined, exit)));
   derive(connection, ['useDb', 'getClient'], (other) => follow(other, begins));
 }
 

@@ -401,6 +401,28 @@ describe('an event from a transaction', () => {
     expect(gauge.runs).toBe(1);
   });
 
+  it('keeps its place before an event that is sent after it', async () => {
+    const { emitter, locks } = await start(handler());
+    const order: unknown[] = [];
+    emitter.on('step', (step) => void locks.withLock('k', () => order.push(step)));
+    await keepLocks(async () => [emitter.emit('step', 1), emitter.emit('step', 2)]);
+    emitter.emit('step', 3);
+    await elapse(1_000);
+    expect(order).toEqual([1, 2, 3]);
+  });
+
+  it('delays a call in a transaction of its listener only briefly, because the sender may wait for that', async () => {
+    const { emitter, locks } = await start(handler());
+    const since = performance.now();
+    await keepLocks(async () => {
+      const { promise: rowIsFree, resolve } = Promise.withResolvers();
+      emitter.on('step', () => resolve(keepLocks(() => locks.withLock('k', () => undefined))));
+      emitter.emit('step');
+      await rowIsFree;
+    });
+    expect(Math.round((performance.now() - since) / 1_000)).toBe(5);
+  });
+
   it('fails visibly if that does not end', async () => {
     const { emitter, log } = await start(listener(lock()));
     await send(() => emitter.emit('paid'), 6 * MINUTE);

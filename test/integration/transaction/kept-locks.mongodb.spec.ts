@@ -1,10 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import type { TestingModule } from '@nestjs/testing';
 import { MongoClient } from 'mongodb';
 import { MongoClient as MongoClient5 } from 'mongodb5';
 import { MongoClient as MongoClient6 } from 'mongodb6';
-import type { ClientSession, Connection } from 'mongoose';
+import { Schema, type ClientSession, type Connection } from 'mongoose';
 import { keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
 import { MongodbReplicaSet } from '../../../tools/servers/mongodb-replica-set.js';
 import { Accounts, compileBank, ONCE, race, type Ledger } from '../../support/nest/withdrawals.js';
@@ -21,7 +22,9 @@ const ledger: Ledger<ClientSession> = {
 
 beforeAll(async () => {
   set = await MongodbReplicaSet.start({}, 1);
-  app = await (await compileBank(ledger, { imports: [MongooseModule.forRoot(set.url)] })).init();
+  app = await (
+    await compileBank(ledger, { imports: [MongooseModule.forRoot(set.url), EventEmitterModule.forRoot()] })
+  ).init();
   [connection, accounts] = [app.get(getConnectionToken()), app.get(Accounts)];
   await connection.createCollection('ledger');
 }, 120_000);
@@ -96,6 +99,17 @@ it('a transaction that the driver retries keeps its lock, and can use it again',
     });
   });
   expect({ outcomes, attempts }).toEqual({ outcomes: ONCE, attempts: 3 });
+});
+
+it("a locked listener does not inherit its sender's session from transactionAsyncLocalStorage", async () => {
+  const [emitter, Mail] = [app.get(EventEmitter2), connection.model('Mail', new Schema({}))];
+  await Mail.init();
+  connection.base.set('transactionAsyncLocalStorage', true);
+  const { promise: sent, resolve } = Promise.withResolvers();
+  emitter.once('paid', () => resolve(app.get(LockService).withLock('mail', () => Mail.create({}))));
+  await connection.transaction(() => Mail.create({}).then(() => emitter.emit('paid')));
+  await sent.finally(() => connection.base.set('transactionAsyncLocalStorage', false));
+  expect(await Mail.countDocuments()).toBe(2);
 });
 
 it('a session is refused only while it has a transaction that was begun manually', async () => {

@@ -1,6 +1,7 @@
 import type { Channel } from 'node:diagnostics_channel';
 import { AsyncContext } from '../../../utils/async-context.js';
 import { deferErrors } from '../../../utils/deferred-errors.js';
+import { endOfTurn } from '../../../utils/end-of-turn.js';
 import { nextMoment } from '../../../utils/moment.js';
 import { isThenable } from '../../../utils/thenable.js';
 import type { Clock } from '../../contract/index.js';
@@ -160,7 +161,8 @@ export class Transaction implements Keeper {
     if (parent !== undefined) for (const key of kept) key.passTo(parent);
     const released = parent || kept.length === 0 ? undefined : Promise.all(kept.map((key) => key.release()));
     this.#ended?.resolve(released);
-    return released;
+    // The calls that have waited for it must queue before the caller's next ones.
+    return this.#ended?.promise.then(endOfTurn) ?? released;
   }
 
   #lossAfterCommit(result: unknown): LockLostError | undefined {
