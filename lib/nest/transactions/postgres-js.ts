@@ -4,8 +4,30 @@ import { Transaction, TransactionScope } from '../../core/engine/transactions/tr
 import { stepOf } from '../../sql-access/libraries/common/driver.js';
 
 const { start, asyncStart } = tracingChannel<{ readonly mode: string }, unknown>('postgres:transaction');
-const transactions = new WeakMap<object, Transaction>();
-const onEnd = (message: unknown): void => void transactions.get(message as object)?.end();
+const queries = tracingChannel('postgres:query').start;
+const open = new Map<unknown, Transaction>();
+
+/** Drizzle sets the level with a statement. */
+function onQuery(message: unknown): void {
+  const transaction = TransactionScope.current()?.transaction;
+  const { level } = stepOf((message as { readonly query: unknown }).query);
+  if (transaction !== undefined && level !== undefined) transaction.isolationLevel ??= level;
+}
+
+function onBegin(message: { readonly mode: string }): Transaction | undefined {
+  // A library that is followed itself is beginning it.
+  if (TransactionScope.current()?.kind === 'hooks') return undefined;
+  // A subscriber slows down every query.
+  if (open.size === 0) queries.subscribe(onQuery);
+  const transaction = open.getOrInsert(message, new Transaction());
+  transaction.isolationLevel = stepOf(`BEGIN ${message.mode}`).level;
+  return transaction;
+}
+
+function onEnd(message: unknown): void {
+  void open.get(message)?.end();
+  if (open.delete(message) && open.size === 0) queries.unsubscribe(onQuery);
+}
 
 let applications = 0;
 let unbind: () => void;
@@ -14,17 +36,12 @@ let unbind: () => void;
 export function followPostgresJs(): () => void {
   if ((applications += 1) === 1) {
     asyncStart.subscribe(onEnd);
-    unbind = TransactionScope.bindTo(start, (message) => {
-      // A library that is followed itself is beginning it.
-      if (TransactionScope.current()?.kind === 'hooks') return undefined;
-      const transaction = transactions.getOrInsert(message, new Transaction());
-      transaction.isolationLevel = stepOf(`BEGIN ${message.mode}`).level;
-      return transaction;
-    });
+    unbind = TransactionScope.bindTo(start, onBegin);
   }
   return () => {
     if ((applications -= 1) > 0) return;
     asyncStart.unsubscribe(onEnd);
+    for (const message of open.keys()) onEnd(message);
     unbind();
   };
 }

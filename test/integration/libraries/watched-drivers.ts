@@ -88,6 +88,8 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
           orm.transaction(imported.db, undefined, (tx) => withdraw(tx, id).finally(beforeCommit));
         const outcomes = race(app, (id, beforeCommit) => checkout(id, beforeCommit).finally(() => rows(id)));
         expect(await outcomes).toEqual(ONCE);
+        const late = orm.transaction(imported.db, 'REPEATABLE READ', (tx) => withdraw(tx, 'a'));
+        await expect(late).rejects.toThrow(/REPEATABLE READ.*READ COMMITTED/);
       });
     }
     if (!isWatched(name)) return;
