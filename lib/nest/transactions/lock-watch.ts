@@ -4,21 +4,16 @@ import { enclosingTransactions, type Transaction } from '../../core/engine/trans
 import { optionError } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { sleep, systemClock } from '../../utils/clock.js';
-import { endOfTurn } from '../../utils/end-of-turn.js';
 import { keepsSnapshot } from './isolation.js';
 import { OLD_SNAPSHOT } from './refusals.js';
 import type { LockUse } from './unsafe-calls.js';
 import { watchedDrivers } from './watch-drivers.js';
 import { WatchedCall } from './watched-call.js';
-import {
-  connectionsOf,
-  driverTransactionsOf,
-  type DriverTransaction,
-  type WatchedConnection,
-} from './watched-connection.js';
+import { connectionsOf, driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
 
-/** A connection that has failed never reports the end of its transaction. */
+/** An interceptor can skip both the commit and the rollback, and a failed connection reports neither. */
 const COMMIT_TIMEOUT_MS = 5_000;
+const POLL_INTERVAL_MS = 2;
 
 /** Checks one locked call against what the drivers show of its transactions. */
 export class LockWatch {
@@ -52,16 +47,33 @@ export class LockWatch {
   run<T>(body: LockBody<T>, lock: Lock): ReturnType<LockBody<T>> {
     if (!this.#isGranted) return body(lock);
     const { callSite, handler } = this.use;
-    const onWorkIn = (transaction: Transaction): void => {
-      const backend = this.runtime.engine.backend(lock.store, callSite);
-      for (const key of lock.keys) transaction.keys.find(backend, key)?.addWriter(transaction);
-    };
-    const options = { kind: 'lock', callSite, handler, stale: this.#stale } as const;
     // Only a call in an inner transaction can work in one that does not count as a writer of its keys yet.
-    const isNested = enclosingTransactions().length > 1;
-    const outcome = WatchedCall.run(isNested ? { ...options, onWorkIn } : options, () => body(lock));
-    const intercepted = connectionsOf(handler?.context);
-    return intercepted.length === 0 ? outcome : outcome.finally(() => afterCommits(intercepted));
+    const onWorkIn = enclosingTransactions().length > 1 ? this.#addWriter.bind(this, lock) : undefined;
+    const outcome = WatchedCall.run({ kind: 'lock', callSite, handler, stale: this.#stale, onWorkIn }, () =>
+      body(lock),
+    );
+    const context = handler?.context;
+    if (connectionsOf(context).length === 0) return outcome;
+    const isUnfinished = (): boolean =>
+      connectionsOf(context).some(({ open, isCommitting }) => isCommitting || open?.owner === context);
+    return outcome.finally(() => void this.#keepWhile(isUnfinished, lock));
+  }
+
+  #addWriter({ store, keys }: Lock, transaction: Transaction): void {
+    const backend = this.runtime.engine.backend(store, this.use.callSite);
+    for (const key of keys) transaction.keys.find(backend, key)?.addWriter(transaction);
+  }
+
+  /** Keeps a handler's lock for a commit that its interceptor does not await, as in `tap()`. The response goes on. */
+  async #keepWhile(isUnfinished: () => boolean, { store, keys }: Lock): Promise<void> {
+    if (!isUnfinished()) return;
+    const { engine } = this.runtime;
+    const backend = engine.backend(store, this.use.callSite);
+    const holds = keys.flatMap((key) => engine.chain.holdsOf(backend, key).slice(0, 1));
+    for (const hold of holds) hold.keep();
+    const deadline = systemClock.now() + COMMIT_TIMEOUT_MS;
+    while (isUnfinished() && systemClock.now() < deadline) await sleep(systemClock, POLL_INTERVAL_MS);
+    for (const hold of holds) void hold.letGo();
   }
 
   async #checkLevels(older: readonly DriverTransaction[], innermost: readonly DriverTransaction[]): Promise<void> {
@@ -71,12 +83,4 @@ export class LockWatch {
       (this.#stale ??= new Set()).add(transaction);
     }
   }
-}
-
-/** Waits for a commit that an interceptor has started without awaiting it, as in `tap()`. */
-async function afterCommits(connections: readonly WatchedConnection[]): Promise<void> {
-  const deadline = systemClock.now() + COMMIT_TIMEOUT_MS;
-  await endOfTurn();
-  while (connections.some(({ isCommitting }) => isCommitting) && systemClock.now() < deadline)
-    await sleep(systemClock, 1);
 }

@@ -15,7 +15,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, type IsolationLevel } from '../../support/orms/transactions.mjs';
-import { Gate } from '../../support/time.js';
+import { Gate, until } from '../../support/time.js';
 
 const UNFOLLOWED = /has used a transaction that began before it.*keepLocks.*provider/;
 const OLD_SNAPSHOT = /snapshot from before the lock.*READ COMMITTED.*ignoreSnapshot/;
@@ -247,8 +247,8 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       const { sql, work } = await start();
       const order: string[] = [];
       const commit = async (): Promise<void> => {
-        // Delays the commit on the server.
-        await Promise.all([sql(dialect === 'mysql' ? 'DO SLEEP(0.1)' : 'SELECT pg_sleep(0.1)'), sql('COMMIT')]);
+        await sql(dialect === 'mysql' ? 'DO SLEEP(0.1)' : 'SELECT pg_sleep(0.1)');
+        await sql('COMMIT');
         order.push('committed');
       };
       const { locks, post } = await serve(DistributedLock('a'), work, {
@@ -256,6 +256,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       });
       locks.on('released', () => void order.push('released'));
       await post().expect(201, 'paid');
+      await until(() => order.length === 2);
       expect(order).toEqual(['committed', 'released']);
     });
 
