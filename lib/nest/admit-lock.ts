@@ -4,6 +4,7 @@ import { afterSenders, hasSender } from './events/current-event.js';
 import { eventWaitOf } from './events/event-wait.js';
 import { LockWatch } from './transactions/lock-watch.js';
 import { checkLock, type LockUse } from './transactions/unsafe-calls.js';
+import { watchedDrivers } from './transactions/watch-drivers.js';
 
 type Watched = <R>(body: LockBody<R>) => LockBody<R>;
 
@@ -19,7 +20,7 @@ export function admitLock<T>(
 ): Promise<T> {
   const { keys, options, callSite } = use;
   const start = (): Promise<T> => {
-    const watch = LockWatch.of(runtime, use);
+    const watch = watchedDrivers.size > 0 ? new LockWatch(runtime, use) : undefined;
     const controls = { currentWait: eventWaitOf(runtime, keys, options, callSite), onGranted: watch?.onGranted };
     const call = () => lock(controls, (body) => (watch ? (held) => watch.run(body, held) : body));
     return checkLock(runtime, use)?.then(call) ?? call();

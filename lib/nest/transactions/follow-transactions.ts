@@ -22,9 +22,8 @@ export function followTransactions(instance: Members): void {
 
 /** Returns whether `db` belongs to a known library. */
 function follow(db: Members): boolean {
-  const isCls = inherits(db, 'withTransaction', 'withoutTransaction', 'isTransactionActive');
-  if (isCls) followNestjsCls(db);
-  if (isCls || !LIBRARIES.some((library) => library.follow?.(db, begins, replacingExit))) return isCls;
+  if (inherits(db, 'withTransaction', 'withoutTransaction', 'isTransactionActive')) followNestjsCls(db);
+  else if (!LIBRARIES.some((library) => library.follow?.(db, begins, replacingExit))) return false;
   // A library can load its driver late.
   if (!followed.has(db)) watchDrivers();
   followed.add(db);

@@ -1,4 +1,4 @@
-import { limitOf } from '../../core/engine/calls/lock-request.js';
+import { limitOf, type LockCall } from '../../core/engine/calls/lock-request.js';
 import type { Lock, LockBody } from '../../core/engine/holding/lock.js';
 import { enclosingTransactions, type Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
@@ -7,7 +7,6 @@ import { sleep, systemClock } from '../../utils/clock.js';
 import { keepsSnapshot } from './isolation.js';
 import { OLD_SNAPSHOT } from './refusals.js';
 import type { LockUse } from './unsafe-calls.js';
-import { watchedDrivers } from './watch-drivers.js';
 import { WatchedCall } from './watched-call.js';
 import { connectionsOf, driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
 
@@ -17,27 +16,19 @@ const POLL_INTERVAL_MS = 2;
 
 /** Checks one locked call against what the drivers show of its transactions. */
 export class LockWatch {
-  /** It stays `false` for a call that only re-enters its keys, and is checked as a part of their holder. */
-  #isGranted = false;
+  /** It stays `false` for a call that is exempt, or only re-enters its keys and is checked with their holder. */
+  #isWatched = false;
   #stale: Set<DriverTransaction> | undefined;
 
-  private constructor(
+  constructor(
     private readonly runtime: LockRuntime,
     private readonly use: LockUse,
-    private readonly ignoresSnapshot: boolean,
   ) {}
 
-  static of(runtime: LockRuntime, use: LockUse): LockWatch | undefined {
-    if (watchedDrivers.size === 0) return undefined;
-    const options = runtime.resolve(use.options, use.callSite);
-    const isExempt = !options.enabled || options.ignoreTransaction || limitOf(options) > 1;
-    return isExempt ? undefined : new LockWatch(runtime, use, options.ignoreSnapshot);
-  }
-
   /** Refuses the call if its innermost transaction has an older snapshot. An outer one fails it only if it is used. */
-  readonly onGranted = (grantedAt: number): Promise<void> | undefined => {
-    this.#isGranted = true;
-    if (this.ignoresSnapshot) return undefined;
+  readonly onGranted = (grantedAt: number, options: LockCall['options']): Promise<void> | undefined => {
+    this.#isWatched = !options.ignoreTransaction && limitOf(options) === 1;
+    if (!this.#isWatched || options.ignoreSnapshot) return undefined;
     const owners = [...enclosingTransactions(), this.use.handler?.context];
     const nested = owners.map(driverTransactionsOf).filter(({ length }) => length > 0);
     const older = nested.flat().filter(({ snapshotAt = Infinity }) => snapshotAt < grantedAt);
@@ -45,7 +36,7 @@ export class LockWatch {
   };
 
   run<T>(body: LockBody<T>, lock: Lock): ReturnType<LockBody<T>> {
-    if (!this.#isGranted) return body(lock);
+    if (!this.#isWatched) return body(lock);
     const { callSite, handler } = this.use;
     // Only a call in an inner transaction can work in one that does not count as a writer of its keys yet.
     const onWorkIn = enclosingTransactions().length > 1 ? this.#addWriter.bind(this, lock) : undefined;

@@ -48,13 +48,14 @@ export interface LockCall extends Pick<
   /** Canonical, so that the spellings of an ID share one lock. */
   readonly keys: readonly string[];
   readonly options: KeyOptions &
-    Pick<ResolvedLockOptions, 'ttl' | 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'>;
+    Pick<ResolvedLockOptions, 'ttl' | 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'> &
+    Partial<Pick<ResolvedLockOptions, 'ignoreSnapshot'>>;
   /**
    * Called once the call has its keys, unless it has only re-entered them. A rejection releases them and fails it.
    *
    * @param grantedAt the moment at which the last of them came from another holder
    */
-  readonly onGranted?: ((grantedAt: number) => Promise<void> | undefined) | undefined;
+  readonly onGranted?: ((grantedAt: number, options: LockCall['options']) => Promise<void> | undefined) | undefined;
   /** One template for all keys, or one for each. */
   readonly template?: string | readonly string[] | undefined;
 }
