@@ -16,7 +16,7 @@ import { useCleanUps } from '../../support/clean-ups.js';
 import { stack } from '../../support/nest/application.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
-import { ORMS, type IsolationLevel } from '../../support/orms/transactions.mjs';
+import { ORMS, ormsAmong, type IsolationLevel } from '../../support/orms/transactions.mjs';
 import { nextTurn } from '../../support/time.js';
 
 const { ClsModule } = await import('nestjs-cls');
@@ -35,12 +35,7 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
   const ledgerOf = sqlLedger(address);
   const open = (name: string) => LIBRARIES[dialect][name]!(address());
 
-  const orms = names.flatMap((name) => {
-    const orm = Object.entries(ORMS).find(([each]) => name.includes(each))?.[1];
-    return orm && !name.includes('QueryRunner') ? [{ name, orm }] : [];
-  });
-
-  describe.each(orms)('a lock in a transaction of $name', ({ name, orm }) => {
+  describe.each(ormsAmong(names))('a lock in a transaction of $name', ({ name, orm }) => {
     let library: Opened;
     let app: TestingModule;
     let accounts: Accounts;

@@ -14,7 +14,7 @@ import { DistributedLock, keepLocks, LockService, type LockOptions } from '../..
 import { useCleanUps } from '../../support/clean-ups.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
-import { ORMS, type IsolationLevel } from '../../support/orms/transactions.mjs';
+import { ormsAmong, type IsolationLevel } from '../../support/orms/transactions.mjs';
 import { Gate, until } from '../../support/time.js';
 
 const UNFOLLOWED = /has used a transaction that began before it.*keepLocks.*provider/;
@@ -28,12 +28,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
   const isWatched = (name: string) =>
     !/mariadb|postgres\.js/.test(name) && (dialect !== 'mysql' || !/Prisma/.test(name));
 
-  const orms = names.flatMap((name) => {
-    const orm = Object.entries(ORMS).find(([each]) => name.includes(each))?.[1];
-    return orm && !name.includes('QueryRunner') ? [{ name, orm }] : [];
-  });
-
-  describe.each(orms)('a lock that does not receive its transaction of $name', ({ name, orm }) => {
+  describe.each(ormsAmong(names))('a lock that does not receive its transaction of $name', ({ name, orm }) => {
     let provided: Opened;
     let imported: Opened;
     let app: TestingModule;

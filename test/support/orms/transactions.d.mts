@@ -9,3 +9,5 @@ export interface Orm {
 }
 
 export const ORMS: Readonly<Record<string, Orm>>;
+/** Returns those names of `LIBRARIES` that stand for an ORM. */
+export function ormsAmong(names: readonly string[]): { name: string; orm: Orm }[];

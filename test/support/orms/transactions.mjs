@@ -66,3 +66,9 @@ export const ORMS = {
       transaction.sequelize.query(text, { transaction, type: isQuery(text) ? 'SELECT' : 'BULKUPDATE' }),
   },
 };
+
+export const ormsAmong = (names) =>
+  names.flatMap((name) => {
+    const orm = Object.entries(ORMS).find(([each]) => name.includes(each))?.[1];
+    return orm && !name.includes('QueryRunner') ? [{ name, orm }] : [];
+  });
