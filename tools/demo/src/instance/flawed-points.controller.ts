@@ -43,18 +43,19 @@ export class FlawedPointsController {
 
   /** The lease expires after one second, even if the work is still in progress. */
   @Post('settlements/fixed-ttl/:account')
-  @DistributedLock('account:<account>', { ttl: '1s', renew: false })
+  @DistributedLock('account:<account>', { ttl: '1s', renew: false, onLost: 'report' })
   async settleWithFixedTtl(@Param('account') account: string): Promise<void> {
     await this.settleUnfenced(account);
   }
 
   /** The lease is renewed while the work is in progress, but a paused process cannot renew it. */
   @Post('settlements/renewed/:account')
-  @DistributedLock('account:<account>')
+  @DistributedLock('account:<account>', { onLost: 'report' })
   async settleWithRenewal(@Param('account') account: string): Promise<void> {
     await this.settleUnfenced(account);
   }
 
+  /** Without `onLost: 'report'`, only a loss that is not yet known at the commit would let this write through. */
   private async settleUnfenced(account: string): Promise<void> {
     const points = await this.accounts.points(account);
     if (points <= 0) return;

@@ -19,7 +19,7 @@ export const settlement: Play = {
   title: 'Settlement: two requests exchange the same points for a voucher',
   why: 'The first holder waits for a slow partner service. If its lease expires meanwhile, the second request acquires the lock, and both issue a voucher.',
   lesson:
-    'Renewal keeps the lock of a slow holder, but a paused process cannot renew. Only a fencing token, which the database checks, rejects its late write.',
+    'Renewal keeps the lock of a slow holder, but a paused process cannot renew. The rollback under a lost lock is turned off here, since a pause just before the commit escapes it. Only a fencing token, which the database checks, rejects every late write.',
   protections: [
     { name: 'fixed-ttl', title: 'no renewal, slow holder', faultExpected: true },
     { name: 'renewed', title: 'renewal, slow holder', faultExpected: false },
