@@ -77,12 +77,12 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
   const { callSite, signal, clock, activities } = deferred;
   const event = events.get() as CurrentEvent;
   signal?.throwIfAborted();
-  const { promise: cutShort, resolve: goOn, reject: giveUp } = Promise.withResolvers<void>();
+  const { promise: cutShort, resolve: goOn, reject: giveUp } = Promise.withResolvers<undefined>();
   const interrupt = (): void => giveUp(new LockShutdownError());
   const activity = { call: {}, description: `an event for ${callSite}`, isWaiting: true, interrupt };
   // Either wait can be a deadlock: a sender may need the rows or the connection of its listener's own transaction.
   const timer = TransactionScope.current()
-    ? clock.after(WAIT_IN_TRANSACTION_MS, goOn)
+    ? clock.after(WAIT_IN_TRANSACTION_MS, () => goOn(undefined))
     : clock.after(EVENT_WAIT_MS, () => giveUp(optionError(callSite, SENDER_HANGS)));
   const stopListening = signal && onAbort(signal, () => giveUp(signal.reason));
   activities.add(activity);

@@ -1,4 +1,3 @@
-import type { AsyncLocalStorage } from 'node:async_hooks';
 import { WORK, type Admit, type Driver } from '../../sql-access/libraries/common/driver.js';
 import type { Begins, Exit, Transactions } from '../../sql-access/libraries/common/transactions.js';
 import { call, inherits, prototypeWith, type Members } from '../../utils/members.js';
@@ -15,7 +14,10 @@ export const mongodbTransactions: Transactions = {
 
 interface Mongoose {
   readonly base?: {
-    readonly transactionAsyncLocalStorage?: AsyncLocalStorage<{ session: { inTransaction(): boolean } } | undefined>;
+    readonly transactionAsyncLocalStorage?: {
+      getStore(): { readonly session: { inTransaction(): boolean } } | undefined;
+      run(store: undefined, callback: () => unknown): unknown;
+    };
   };
 }
 
