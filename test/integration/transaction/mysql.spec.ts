@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import mysql from 'mysql2/promise';
@@ -79,6 +79,10 @@ beforeAll(async () => {
   }
   await connection.query('CREATE TABLE IF NOT EXISTS counter (id VARCHAR(64) PRIMARY KEY, value INT NOT NULL)');
 }, 90_000);
+// A transaction that a test leaves open can have a gap lock, into which the random key of a later test may fall.
+let sharedConnections: number;
+beforeEach(() => void (sharedConnections = connections.length));
+afterEach(() => connections.splice(sharedConnections).forEach((connection) => connection.destroy()));
 afterAll(async () => {
   for (const connection of connections) connection.destroy();
   await server?.stop();
