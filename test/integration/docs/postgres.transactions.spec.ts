@@ -279,22 +279,21 @@ describe('a transaction interceptor', () => {
     );
   });
 
-  it.each<[string, string[], Operator]>([
-    ['concatMap()', ONCE, (commit) => concatMap(commit)],
-    ['tap()', TWICE, inTap],
-    ['finalize()', TWICE, (commit) => finalize(() => void commit())],
-    ['map()', ONCE, (commit) => map(commit)],
+  it.each<[string, Operator]>([
+    ['concatMap()', (commit) => concatMap(commit)],
+    ['tap()', inTap],
+    ['finalize()', (commit) => finalize(() => void commit())],
+    ['map()', (commit) => map(commit)],
     [
       'map(), and wraps the promise,',
-      TWICE,
       (commit) =>
         pipe(
           map(commit),
           map((data) => ({ data })),
         ),
     ],
-  ])('that commits in %s gives %j', async (_name, outcomes, operator) => {
-    expect(await twoCalls(await route('/decorated', [committingIn(operator)]))).toEqual(outcomes);
+  ])('that commits in %s pays once', async (_name, operator) => {
+    expect(await twoCalls(await route('/decorated', [committingIn(operator)]))).toEqual(ONCE);
   });
 
   it('that commits in tap() pays once with lockInTransaction()', async () => {

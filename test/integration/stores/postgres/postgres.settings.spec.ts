@@ -40,7 +40,9 @@ const SETTINGS: Record<string, Outcome> = {
   'default_transaction_read_only = on': { refused: /read-only, connect to the primary/, inTransaction: /read-only/ },
   'search_path = missing': { refused: /no schema of the search_path/, inTransaction: /cannot use its tables/ },
   "default_transaction_isolation = 'repeatable read'": { inTransaction: /tx has REPEATABLE READ/ },
-  'default_transaction_isolation = serializable; default_transaction_deferrable = on': {},
+  'default_transaction_isolation = serializable; default_transaction_deferrable = on': {
+    inTransaction: /tx has SERIALIZABLE/,
+  },
   'standard_conforming_strings = off; bytea_output = escape; quote_all_identifiers = on': {},
   "DateStyle = 'German, DMY'; IntervalStyle = iso_8601; TimeZone = 'Asia/Kolkata'; extra_float_digits = 0": {},
   'array_nulls = off; transform_null_equals = on; row_security = off': {},

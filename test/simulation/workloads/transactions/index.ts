@@ -71,10 +71,13 @@ async function transact(context: Context, plan: Transaction, outer: TransactionR
   try {
     await FollowedTransaction.run(async (transaction) => {
       host.log('BEGIN');
-      await transaction.runCallback(callback);
+      const isLost = await (transaction.runCallback(callback) as Promise<void>).then(
+        () => false,
+        (error: unknown) => (isLockError(error, LockErrorCode.Lost) && error.rolledBack) || Promise.reject(error),
+      );
       await host.sleep(plan.commit);
       record.state = 'ended';
-      host.log(plan.rollsBack ? 'ROLLBACK' : 'COMMIT');
+      host.log(plan.rollsBack || isLost ? 'ROLLBACK' : 'COMMIT');
       if (plan.rollsBack) throw ROLLBACK;
     });
   } catch (error) {
