@@ -1,4 +1,3 @@
-import { getCallSites } from 'node:util';
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
 import type { DriverConnection, Step } from '../../sql-access/libraries/common/driver.js';
@@ -120,5 +119,10 @@ function refusalOfCommit({ owner, lock }: DriverTransaction): Error | undefined 
 
 /** Prisma 7 sends all statements of one tick in the async context of the first. */
 function isSentByPrisma7(): boolean {
-  return getCallSites(30).some(({ scriptName }) => /@prisma[\\/]adapter-/.test(scriptName));
+  // Bun lacks util.getCallSites().
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 30;
+  const { stack = '' } = new Error();
+  Error.stackTraceLimit = stackTraceLimit;
+  return /@prisma[\\/]adapter-/.test(stack);
 }
