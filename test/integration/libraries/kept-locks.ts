@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Injectable, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { ExternalContextCreator } from '@nestjs/core';
 import { createObserveModule } from '@nestjs/observe';
 import type { TestingModule } from '@nestjs/testing';
 import * as mysqlCore from 'drizzle-orm/mysql-core';
@@ -14,6 +13,7 @@ import { DistributedLock, keepLocks, LockKey, LockService } from '../../../lib/i
 import { lockInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { stack } from '../../support/nest/application.js';
+import { withInterceptors } from '../../support/nest/with-interceptors.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, ormsAmong, type IsolationLevel } from '../../support/orms/transactions.mjs';
@@ -341,13 +341,7 @@ export function keptLocks(dialect: Dialect, address: () => Address, names: reado
         ledgerOf(async () => []),
         { providers: [Handlers, ...provide(db).providers] },
       );
-      const handlers = app.get(Handlers);
-      const handle = app
-        .get(ExternalContextCreator)
-        .create(handlers, Reflect.get(handlers, 'handle'), 'handle', undefined, undefined, undefined, undefined, {
-          filters: false,
-          interceptors: true,
-        });
+      const handle = withInterceptors(app, Handlers);
       expect(await (handle() as Promise<unknown>).catch(String)).toEqual(outcome);
     });
 

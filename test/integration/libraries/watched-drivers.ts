@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, Post, UseInterceptors, type NestInterceptor } from '@nestjs/common';
-import { ExternalContextCreator } from '@nestjs/core';
 import type { TestingModule } from '@nestjs/testing';
 import type { Pool } from 'mysql2';
 import { randomUUID } from 'node:crypto';
@@ -12,6 +11,7 @@ import request from 'supertest';
 import { Idempotent, IdempotencyService } from '../../../lib/idempotency/index.js';
 import { DistributedLock, keepLocks, LockService, type LockOptions } from '../../../lib/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
+import { withInterceptors } from '../../support/nest/with-interceptors.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ormsAmong, type IsolationLevel } from '../../support/orms/transactions.mjs';
@@ -352,13 +352,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       expect(await kept(() => locks.acquire('a').then((lock) => work().finally(() => lock.release())))).toEqual(
         outcome,
       );
-      const handlers = app.get(Handlers);
-      const handle = app
-        .get(ExternalContextCreator)
-        .create(handlers, Reflect.get(handlers, 'handle'), 'handle', undefined, undefined, undefined, undefined, {
-          filters: false,
-          interceptors: true,
-        });
+      const handle = withInterceptors(app, Handlers);
       expect(await (handle(() => work()) as Promise<unknown>).catch(String)).toEqual(outcome);
     });
 
