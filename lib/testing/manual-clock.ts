@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../core/contract/index.js';
-import { atEndOfTurn } from '../utils/end-of-turn.js';
+import { endOfTurn } from '../utils/end-of-turn.js';
 
 /** A clock that advances only when the test calls `advance()`. */
 export interface ManualClock extends Clock {
@@ -56,12 +56,12 @@ export function manualClock(): ManualClock {
     },
     async advance(ms) {
       const end = now + ms;
-      await settle();
+      await endOfTurn();
       for (let alarm = nextBefore(end); alarm !== undefined; alarm = nextBefore(end)) {
         alarms.delete(alarm);
         now = Math.max(now, alarm.at);
         alarm.callback();
-        await settle();
+        await endOfTurn();
       }
       now = end;
     },
@@ -69,8 +69,4 @@ export function manualClock(): ManualClock {
       return alarms.size;
     },
   };
-}
-
-function settle(): Promise<void> {
-  return new Promise((resolve) => atEndOfTurn(resolve));
 }

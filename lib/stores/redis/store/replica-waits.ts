@@ -2,7 +2,7 @@ import { systemClock } from '../../../core/contract/index.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
-import { atEndOfTurn } from '../../../utils/end-of-turn.js';
+import { endOfTurn } from '../../../utils/end-of-turn.js';
 import { section } from '../../../utils/pages.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
 import { isReplica, sanitized } from '../client/redis-errors.js';
@@ -196,7 +196,7 @@ class Primary {
    */
   async #letOthersPass(): Promise<void> {
     const deadline = systemClock.now() + this.#lastDuration / 2;
-    await new Promise<void>(atEndOfTurn);
+    await endOfTurn();
     while (this.connection.isBusy && systemClock.now() + 1 < deadline) await sleep(systemClock, 1);
   }
 
