@@ -30,7 +30,8 @@ const RULES = {
  *   apply. Permits, shared locks and leaders are not kept.
  * - The transaction can lock the same key again. Its calls take turns, each with its own options. A call that is nested
  *   in another still needs `reentrant`.
- * - An inner transaction, or code under `NOT_SUPPORTED`, cannot use the outer one's keys, and leaves it its own.
+ * - An inner transaction, or code under `NOT_SUPPORTED`, cannot use the keys of the outer one. Its own keys stay
+ *   locked until the outer one has ended.
  * - Two transactions that lock two keys in opposite orders wait for each other until they fail. Take the keys in one
  *   lock first, and make the inner locks `reentrant`. Do not await another process that needs one of the keys.
  *

@@ -32,7 +32,7 @@ export const takeover = new AsyncContext<true>();
 /** The default wait of an event. It is finite, so that a key that is always overloaded fails visibly. */
 export const EVENT_WAIT_MS = 5 * 60_000;
 
-/** The controls of a call that are no options. With `currentWait`, the call has the wait of an event. */
+/** What the rules for events and transactions add to a call. With `currentWait`, the call has the wait of an event. */
 export type LockControls = Pick<LockCall, 'currentWait' | 'onGranted'>;
 
 type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;

@@ -24,12 +24,11 @@ import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS, takeover } from '../../core/runtime/lock-runtime.js';
 import { logListenerErrors, publishEvents, startupLog } from '../../nest/event-reporting.js';
-import { RequestAbandoned } from '../../nest/interceptors/current-request.js';
+import { RequestAbandoned, type CurrentRequest } from '../../nest/interceptors/current-request.js';
 import type { Deliver } from '../../nest/interceptors/lock-scope.js';
 import { RuntimeRef, runtimeSlot, type RuntimeSlot } from '../../nest/runtime-ref.js';
 import { afterSenders, hasSender } from '../../nest/events/current-event.js';
 import { mayWaitLong } from '../../nest/events/event-wait.js';
-import type { CurrentRequest } from '../../nest/interceptors/current-request.js';
 import { checkRecord } from '../../nest/transactions/unsafe-calls.js';
 import { watchedDrivers } from '../../nest/transactions/watch-drivers.js';
 import { WatchedCall } from '../../nest/transactions/watched-call.js';
@@ -140,12 +139,12 @@ export class IdempotencyRuntime {
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
     const { options, callSite } = call;
-    const isChecked = !deliver && !this.ignoresTransaction(options);
-    if (hasSender() && !this.ignoresTransaction(options)) {
+    const ignoresTransaction = this.ignoresTransaction(options);
+    if (hasSender() && !ignoresTransaction) {
       const deferred = { callSite, signal: options.signal, clock: this.settings.clock, activities: this.deferred };
       return afterSenders(deferred, () => this.run(call, deliver));
     }
-    const check = isChecked ? checkRecord(callSite, call.args) : undefined;
+    const check = deliver || ignoresTransaction ? undefined : checkRecord(callSite, call.args);
     if (check !== undefined) await check;
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return this.replay(call, found);

@@ -27,7 +27,7 @@ export interface Begin {
   level?: unknown;
 }
 
-/** By their owner. */
+/** By the `Transaction` in which they have begun, or else by the `ExecutionContext` whose interceptor has. */
 const begins = new WeakMap<object, Begin>();
 
 /** Returns a function that records the transaction which the running code is about to begin, if a lock can be in it. */

@@ -38,7 +38,7 @@ export class LockWatch {
   run<T>(body: LockBody<T>, lock: Lock): ReturnType<LockBody<T>> {
     if (!this.#isWatched) return body(lock);
     const { callSite, handler } = this.use;
-    // Only a call in an inner transaction can work in one that does not count as a writer of its keys yet.
+    // A call in an inner transaction may also write through an outer one, whose keys must then not be lent.
     const onWorkIn = enclosingTransactions().length > 1 ? this.#addWriter.bind(this, lock) : undefined;
     const outcome = WatchedCall.run({ kind: 'lock', callSite, handler, stale: this.#stale, onWorkIn }, () =>
       body(lock),

@@ -38,10 +38,10 @@ export class WatchedCall {
   readonly onWorkIn: WatchedCallOptions['onWorkIn'];
   outer: WatchedCall | undefined = WatchedCall.current();
   hasEnded = false;
-  /** Whether a statement that may be another caller's has used a transaction that it does not outlast. */
-  isSuspected = false;
-  /** Whether a statement in its async context was in order. */
-  hasOtherWork = false;
+  /** Whether Prisma 7 has sent a statement that would be refused if it were known to be this call's. */
+  hasDoubtfulStatement = false;
+  /** Whether any statement in its async context was allowed without doubt. */
+  hasAllowedStatement = false;
   #problem: string | undefined;
 
   private constructor({ kind, callSite, handler, stale, onWorkIn }: WatchedCallOptions) {
@@ -70,8 +70,8 @@ export class WatchedCall {
     } finally {
       call.hasEnded = true;
     }
-    // Another caller's statement gets into this context only behind one of the call's own.
-    if (call.#problem !== undefined || (call.isSuspected && !call.hasOtherWork)) throw call.refuse();
+    // Prisma 7 batches another caller's statement only with one of this call's. Without any other, it was this call's.
+    if (call.#problem !== undefined || (call.hasDoubtfulStatement && !call.hasAllowedStatement)) throw call.refuse();
     return result;
   }
 

@@ -99,14 +99,14 @@ function refusalOfWork(transaction: DriverTransaction, call: WatchedCall, isOpen
     if (call.stale?.has(transaction)) return call.refuse(OLD_SNAPSHOT);
     if (since < call.coversSince) {
       if (!isSentByPrisma7()) return call.refuse();
-      call.isSuspected = true;
+      call.hasDoubtfulStatement = true;
       return undefined;
     }
     if (isFollowed) call.onWorkIn?.(owner);
   }
   const isItsOwn = isOpen && (isFollowed || begunIn?.isWithin(call));
   if (isItsOwn && call.kind === 'lock' && !call.isHandler) transaction.lock ??= call;
-  call.hasOtherWork = true;
+  call.hasAllowedStatement = true;
   return undefined;
 }
 
