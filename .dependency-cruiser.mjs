@@ -28,6 +28,9 @@ const ENGINE = ['reporting', 'backend', 'calls', 'holding', 'waiting', 'transact
   (name) => `core/engine/${name}`,
 );
 
+/** The folders of jobs below their runner. Each may import only those before it. */
+const JOBS = ['timetable', 'claims', 'durable'].map((name) => `jobs/${name}`);
+
 const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
 const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
 
@@ -86,6 +89,15 @@ export default {
     ),
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
     layer('nest-knows-only-core-and-sql-access', lib('nest'), ['utils', 'core', 'sql-access', 'nest']),
+    ...JOBS.map((name, index) =>
+      layer(`${name}-knows-only-core-and-the-folders-before-it`, lib(name), [
+        'utils',
+        'core',
+        ...JOBS.slice(0, index + 1),
+      ]),
+    ),
+    layer('the-job-runner-knows-no-nest', '^lib/jobs/[^/]+$', ['utils', 'core', ...JOBS, 'jobs/(?!nest/)[^/]+']),
+    layer('jobs-know-only-core-and-nest', lib('jobs'), ['utils', 'core', 'nest', 'jobs']),
     layer('sql-access-knows-only-the-foundation', lib('sql-access'), [...FOUNDATION, 'sql-access']),
     layer('stores-know-no-engine-and-no-other-family', '^lib/stores/([^/]+)/', [
       ...FOUNDATION,
@@ -106,7 +118,7 @@ export default {
     })),
     layer('fencing-knows-no-engine', lib('fencing'), [...FOUNDATION, 'sql-access', 'fencing']),
     layer('transaction-knows-no-engine', lib('transaction'), [...FOUNDATION, 'sql-access', 'transaction']),
-    layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'lock[^/]+']),
+    layer('main-entry-loads-no-subpath', '^lib/[^/]+$', ['utils', 'core', 'nest', 'jobs', 'lock[^/]+']),
     {
       name: 'nest-only-at-the-surface',
       severity: 'error',
@@ -114,6 +126,7 @@ export default {
         path: lib(
           'utils',
           'core',
+          'jobs/(?!nest/)[^/]+',
           'sql-access',
           'stores',
           'fencing',

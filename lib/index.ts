@@ -36,10 +36,10 @@ export type { ListOptions, LockHolder, LockInspection } from './core/runtime/ins
 export type { ResumeOptions } from './core/runtime/lock-runtime.js';
 
 // Jobs and leaders
-export { OnOneInstance, WithoutOverlapping } from './nest/jobs/job.decorator.js';
-export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './core/jobs/job.js';
-export type { CurrentTick } from './core/runtime/job-run.js';
-export type { CronJobLike } from './core/jobs/cron-internals.js';
+export { OnOneInstance, WithoutOverlapping } from './jobs/nest/job.decorator.js';
+export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './jobs/job-options.js';
+export type { CurrentTick } from './jobs/claims/job-run.js';
+export type { CronJobLike } from './jobs/timetable/cron-internals.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,

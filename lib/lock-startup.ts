@@ -1,6 +1,7 @@
 import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
+import { JobRunner } from './jobs/job-runner.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
 import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting.js';
 import { printable } from './utils/printable.js';
@@ -29,16 +30,12 @@ export async function startRuntime(
 }
 
 /** Closes the engine at the end of a shutdown, with a warning for each job that it cuts off. */
-export function closeRuntime(
-  { engine, jobs }: LockRuntime,
-  logger: LoggerService | false,
-  callSite: string,
-): Promise<void> {
+export function closeRuntime(runtime: LockRuntime, logger: LoggerService | false, callSite: string): Promise<void> {
   if (logger) {
-    for (const key of jobs.takeUnfinished())
+    for (const key of JobRunner.of(runtime).takeUnfinished())
       logger.warn(
         `The shutdown did not wait for the end of the job "${printable(key)}". Raise shutdownTimeout of ${callSite}.`,
       );
   }
-  return engine.close(0);
+  return runtime.engine.close(0);
 }

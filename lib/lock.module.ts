@@ -3,6 +3,10 @@ import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import type { AnyNamedStore } from './core/engine/backend/named-store.js';
 import { requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
+import { JobRunner } from './jobs/job-runner.js';
+import { InstanceStatus } from './jobs/nest/instance-status.js';
+import { LockJobsModule } from './jobs/nest/jobs.module.js';
+import { LockExplorer } from './lock-explorer.js';
 import {
   resolveModuleOptions,
   type LockModuleAsyncOptions,
@@ -12,10 +16,7 @@ import {
 import { closeRuntime, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
-import { LockJobsModule } from './nest/discovery/jobs.module.js';
-import { LockExplorer } from './nest/discovery/lock-explorer.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
-import { InstanceStatus } from './nest/jobs/instance-status.js';
 import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
@@ -96,7 +97,7 @@ async function start(
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
   const runtime = await startRuntime(options, logger);
-  runtime.jobs.headStart.state = () => status.state;
+  JobRunner.of(runtime).headStart.state = () => status.state;
   if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);
   shutdown.join({
     module: 'LockModule',

@@ -3,7 +3,6 @@ import type { StoreGuarantees } from './core/contract/index.js';
 import type { Lock, LockBody } from './core/engine/holding/lock.js';
 import type { LockEventListener, LockEventName } from './core/engine/reporting/lock-events.js';
 import { LockContendedError } from './core/errors/index.js';
-import { readJobCall, type RunJobOptions } from './core/jobs/job.js';
 import { checkKey, checkKeys } from './core/keys/index.js';
 import {
   ACQUIRE_OPTION_NAMES,
@@ -14,8 +13,10 @@ import {
 } from './core/options/index.js';
 import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
-import { currentTick, type CurrentTick } from './core/runtime/job-run.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
+import { currentTick, type CurrentTick } from './jobs/claims/job-run.js';
+import { readJobCall, type RunJobOptions } from './jobs/job-options.js';
+import { JobRunner } from './jobs/job-runner.js';
 import { admitLock } from './nest/admit-lock.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
 import { attempt } from './utils/attempt.js';
@@ -142,7 +143,7 @@ export class LockService {
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
     const { job, ...due } = readJobCall(key, given);
-    const { jobs } = this.runtime;
+    const jobs = JobRunner.of(this.runtime);
     return jobs.runTick(job, due, (scheduled) => jobs.run(job, scheduled, refusingStreams(run, 'runJob()')));
   }
 

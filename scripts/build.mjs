@@ -19,7 +19,7 @@ const CHUNKS = {
   foundation:
     /^(utils|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|lock)-key))\b/,
   engine: /^core\/engine\//,
-  nest: /^(core\/|nest\/|lock)/,
+  nest: /^(core\/|nest\/|jobs\/|lock)/,
   stores: /^stores\/common\//,
 };
 

@@ -1,8 +1,8 @@
 // The command `jobs`. A store has the recent claims, and the cursors of durable jobs, but no schedules.
-import { isCursorKey } from '../core/jobs/cursor.js';
-import { CLAIM_PREFIX, parseClaimKey } from '../core/jobs/tick.js';
-import { canonicalKey } from '../core/keys/index.js';
-import { progressOf, type JobProgress } from '../core/runtime/job-inspection.js';
+import { canonicalKey, CLAIM_PREFIX } from '../core/keys/index.js';
+import { parseClaimKey } from '../jobs/claims/claim.js';
+import { isCursorKey } from '../jobs/durable/cursor.js';
+import { progressOf, type JobProgress } from '../jobs/durable/job-inspection.js';
 import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { aligned, json, nothingFound, print } from './terminal.js';

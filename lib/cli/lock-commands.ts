@@ -9,8 +9,14 @@ import {
 } from '../core/contract/index.js';
 import { fencingToken } from '../core/engine/holding/hand-off.js';
 import { LockKeyError } from '../core/errors/index.js';
-import { CLAIM_PREFIX } from '../core/jobs/tick.js';
-import { canonicalKey, isPattern, searchAsTyped, withoutNamespace, withoutWildcard } from '../core/keys/index.js';
+import {
+  canonicalKey,
+  CLAIM_PREFIX,
+  isPattern,
+  searchAsTyped,
+  withoutNamespace,
+  withoutWildcard,
+} from '../core/keys/index.js';
 import { ownersOf } from '../core/runtime/inspection.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';

@@ -1,8 +1,9 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
-import { runKey } from '../core/jobs/cursor.js';
 import { canonicalKey } from '../core/keys/index.js';
+import { runKey } from '../jobs/durable/cursor.js';
+import { Job } from '../jobs/nest/job.js';
 import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import type { Election } from '../nest/leaders/leader-election.decorator.js';
@@ -30,10 +31,10 @@ export class DeclaredLocks implements OnModuleInit {
 
   @RunOnce()
   onModuleInit(): void {
-    for (const { election, methods } of decoratedClasses(this.discovery, this.scanner)) {
+    for (const { type, election, methods } of decoratedClasses(this.discovery, this.scanner)) {
       if (election !== undefined) this.addElection(election);
-      for (const { jobs, method } of methods) {
-        for (const { template, durable } of jobs) {
+      for (const { name, method } of methods) {
+        for (const { template, durable } of Job.allOf(type.prototype, name)) {
           this.templates.add(template);
           if (durable !== undefined) this.templates.add(runKey(template));
         }

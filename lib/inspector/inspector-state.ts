@@ -4,7 +4,7 @@ import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } fr
 import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
-import type { JobProgress } from '../core/runtime/job-inspection.js';
+import type { JobProgress } from '../jobs/durable/job-inspection.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 

@@ -1,7 +1,7 @@
 import { ConfigurableModuleBuilder, Inject, Module, type DynamicModule, type Type } from '@nestjs/common';
 import { DiscoveryModule, HttpAdapterHost } from '@nestjs/core';
 import { requireOptions } from '../core/options/index.js';
-import { LockJobsModule } from '../nest/discovery/jobs.module.js';
+import { LockJobsModule } from '../jobs/nest/jobs.module.js';
 import { requireOptionsSource } from '../nest/module-providers.js';
 import { DeclaredLocks } from './declared-locks.js';
 import {

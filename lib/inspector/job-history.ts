@@ -1,7 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEvents } from '../core/engine/reporting/lock-events.js';
+import { JobRegistry, type ListedJob } from '../jobs/nest/job-registry.js';
 import { LockService } from '../lock.service.js';
-import { JobRegistry, type ListedJob } from '../nest/discovery/job-registry.js';
 import { RunOnce } from '../nest/run-once.js';
 
 /** Bounds the memory of an application that names jobs after its data. */

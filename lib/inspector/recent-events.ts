@@ -1,7 +1,7 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
+import { JobRegistry } from '../jobs/nest/job-registry.js';
 import { LockService } from '../lock.service.js';
-import { JobRegistry } from '../nest/discovery/job-registry.js';
 import { RunOnce } from '../nest/run-once.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';

@@ -1,8 +1,8 @@
-import { Job } from '../core/jobs/job.js';
-import { tickAt } from '../core/jobs/tick.js';
 import { optionError, rules } from '../core/options/index.js';
-import { JobRunner } from '../core/runtime/job-runner.js';
-import { callForTick, tickOwner } from '../nest/jobs/scheduler.js';
+import { JobRunner } from '../jobs/job-runner.js';
+import { Job } from '../jobs/nest/job.js';
+import { callForTick, tickOwner } from '../jobs/nest/scheduler.js';
+import { tickAt } from '../jobs/timetable/tick.js';
 import { runtimeRefOf } from '../nest/runtime-ref.js';
 import { show } from '../utils/show.js';
 

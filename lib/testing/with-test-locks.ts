@@ -1,5 +1,4 @@
 import { LockOptionsError } from '../core/errors/index.js';
-import { Job } from '../core/jobs/job.js';
 import { readModuleOptions } from '../idempotency/idempotency-options.js';
 import { idempotentMethodIn } from '../idempotency/idempotent-method.js';
 import {
@@ -7,6 +6,7 @@ import {
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
 } from '../idempotency/records/idempotency-runtime.js';
+import { Job } from '../jobs/nest/job.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/lock-metadata.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../nest/runtime-ref.js';

@@ -14,6 +14,7 @@ export {
   checkKeys,
   checkLength,
   checkText,
+  CLAIM_PREFIX,
   lockKey,
   MAX_KEY_LENGTH,
   refuseUnsafeInteger,

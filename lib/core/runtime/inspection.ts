@@ -2,8 +2,7 @@ import { holdersOf, type ListRequest, type StoreHolder, type StoreInspection } f
 import type { Backend } from '../engine/backend/backend.js';
 import { fencingToken } from '../engine/holding/hand-off.js';
 import type { LockEngine } from '../engine/lock-engine.js';
-import { CLAIM_PREFIX } from '../jobs/tick.js';
-import { canonicalKey } from '../keys/index.js';
+import { canonicalKey, CLAIM_PREFIX } from '../keys/index.js';
 import { readOptions, rules, type RulesFor } from '../options/index.js';
 
 /** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */

@@ -14,7 +14,6 @@ import {
   type LockOptions,
   type ResolvedLockOptions,
 } from '../options/index.js';
-import { JobRunner } from './job-runner.js';
 
 /** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & {
@@ -45,17 +44,15 @@ type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySigna
  * cannot be read.
  */
 export class LockRuntime {
-  readonly jobs: JobRunner;
   /** Decorators pass the same frozen options to every call, so they are validated once. */
   private readonly resolved = new WeakMap<LockOptions, ResolvedLockOptions>();
 
+  /** @param wallClock returns the time in ms since the epoch */
   constructor(
     readonly engine: LockEngine,
     readonly defaults: LockDefaults,
-    wallClock = () => Date.now(),
-  ) {
-    this.jobs = new JobRunner(this, wallClock);
-  }
+    readonly wallClock = () => Date.now(),
+  ) {}
 
   /**
    * Runs `body` while holding the keys.

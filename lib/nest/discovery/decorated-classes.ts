@@ -1,5 +1,4 @@
 import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { Job } from '../../core/jobs/job.js';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 import { appliedMiddleware } from '../nest-internals.js';
 
@@ -26,17 +25,12 @@ export interface DecoratedClass {
   readonly isMiddleware: boolean;
   /** The election declared with `@LeaderElection()`, if any. */
   readonly election: Election | undefined;
-  readonly methods: readonly {
-    readonly name: string;
-    readonly method: object;
-    /** The job of the method, followed by those of the methods that it overrides. */
-    readonly jobs: readonly Job[];
-  }[];
+  readonly methods: readonly { readonly name: string; readonly method: object }[];
 }
 
 /**
- * Yields the classes of an application's providers, controllers, enhancers and middleware, with their election and job
- * metadata. Nest registers middleware only when the application is initialized.
+ * Yields the classes of an application's providers, controllers, enhancers and middleware, with their election and
+ * methods. Nest registers middleware only when the application is initialized.
  */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
   const provided = [...discovery.getProviders(), ...discovery.getControllers()];
@@ -68,7 +62,7 @@ export function* decoratedClasses(discovery: DiscoveryService, scanner: Metadata
     const prototype = (type.prototype ?? {}) as Record<string, unknown>;
     const methods = scanner.getAllMethodNames(prototype).flatMap((name) => {
       const method = prototype[name];
-      return typeof method === 'function' ? [{ name, method, jobs: Job.allOf(prototype, name) }] : [];
+      return typeof method === 'function' ? [{ name, method }] : [];
     });
     yield {
       type,

@@ -2,7 +2,6 @@
 // packages are optional.
 import 'reflect-metadata';
 import { CATCH_WATERMARK } from '@nestjs/common/constants.js';
-import { Job } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
 import { declaredCallSites, declaringPrototype } from '../lock-metadata.js';
 import type { DecoratedClass } from './decorated-classes.js';
@@ -12,6 +11,8 @@ interface Rule {
   readonly problem: string;
   readonly fix: string;
 }
+
+const NEEDS_AWAIT = Symbol.for('nestjs-distributed-lock:needs-await');
 
 const GATEWAY_HOOKS = ['handleConnection', 'handleDisconnect', 'afterInit'];
 const QUEUE_LISTENER_METADATA = [
@@ -68,6 +69,11 @@ export function refuseUnawaitedMethods(classes: readonly DecoratedClass[]): void
 function callSiteOf({ type }: DecoratedClass, name: string): string | undefined {
   const prototype = declaringPrototype(type.prototype, name);
   if (prototype === null) return undefined;
-  const job = Job.declaredBy(prototype, name);
-  return job?.withoutOverlapping ? `@WithoutOverlapping() on ${job.name}` : declaredCallSites(prototype, name)[0];
+  const marked = Reflect.getOwnMetadata(NEEDS_AWAIT, prototype, name) as string | undefined;
+  return marked ?? declaredCallSites(prototype, name)[0];
+}
+
+/** Applies the rules to a method whose decorator takes a lock without `@DistributedLock()`. */
+export function requireAwaitingCaller(prototype: object, name: string | symbol, callSite: string): void {
+  Reflect.defineMetadata(NEEDS_AWAIT, callSite, prototype, name);
 }

@@ -3,7 +3,6 @@ import type { Provider } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob } from 'cron';
-import { runKey } from '../../../lib/core/jobs/cursor.js';
 import {
   LockModule,
   LockService,
@@ -12,10 +11,11 @@ import {
   type LockModuleOptions,
   type OnOneInstanceOptions,
 } from '../../../lib/index.js';
-import { progressOf } from '../../../lib/core/runtime/job-inspection.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
 import type { InspectorState, LocksPage, ShownJob } from '../../../lib/inspector/inspector-state.js';
 import { InspectorService } from '../../../lib/inspector/inspector.service.js';
+import { runKey } from '../../../lib/jobs/durable/cursor.js';
+import { progressOf } from '../../../lib/jobs/durable/job-inspection.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { advanceTo, jobOf, minute, MINUTE, useFleet } from '../../support/job-fleet.js';
 import { elapse } from '../../support/time.js';

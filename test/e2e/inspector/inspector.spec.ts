@@ -20,7 +20,7 @@ import type { AddressInfo } from 'node:net';
 import { text as readText } from 'node:stream/consumers';
 import { map, type Observable } from 'rxjs';
 import type { ListedKey } from '../../../lib/core/contract/index.js';
-import { CLAIM_PREFIX } from '../../../lib/core/jobs/tick.js';
+import { CLAIM_PREFIX } from '../../../lib/core/keys/index.js';
 import {
   DistributedLock,
   LeaderElection,

@@ -2,7 +2,6 @@ import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import type { TestingModule } from '@nestjs/testing';
 import { CronJob } from 'cron';
-import { cursorKey } from '../../../lib/core/jobs/cursor.js';
 import {
   DistributedLock,
   LockService,
@@ -13,6 +12,7 @@ import {
   type LockStore,
   type OnOneInstanceOptions,
 } from '../../../lib/index.js';
+import { cursorKey } from '../../../lib/jobs/durable/cursor.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
 import { advanceTo, jobOf, minute, MINUTE, START, useFleet } from '../../support/job-fleet.js';

@@ -5,7 +5,7 @@ import { Cron, Interval, ScheduleExplorer, ScheduleModule, SchedulerRegistry, Ti
 import { Test, type TestingModule } from '@nestjs/testing';
 import { CronJob, CronTime } from 'cron';
 import { defer, Observable } from 'rxjs';
-import { CLAIM_PREFIX } from '../../../lib/core/jobs/tick.js';
+import { CLAIM_PREFIX } from '../../../lib/core/keys/index.js';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import {
   DistributedLock,

@@ -3,15 +3,15 @@ import { CronJob } from 'cron';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cursorKey } from '../../../lib/core/jobs/cursor.js';
 import { createLockService } from '../../../lib/index.js';
+import { cursorKey } from '../../../lib/jobs/durable/cursor.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { elapse, until } from '../../support/time.js';
 import { WorkerProcess } from '../../support/workers/worker-process.js';
-import type { Commands, Config, Run } from './durable-jobs.worker.js';
 import { createStore, type StoreConfig } from '../suite/stores.js';
 import { TARGETS, type Deployment } from '../suite/targets.js';
+import type { Commands, Config, Run } from './durable-jobs.worker.js';
 
 const DAY = 86_400_000;
 const cleanUps = useCleanUps();

@@ -3,12 +3,13 @@ import { DEFAULT_LOCK_OPTIONS } from '../../../lib/core/options/index.js';
 import { Campaign } from '../../../lib/core/runtime/campaign.js';
 import { LockRuntime } from '../../../lib/core/runtime/lock-runtime.js';
 import { readModuleOptions, type IdempotencyModuleOptions } from '../../../lib/idempotency/idempotency-options.js';
+import { IdempotencyService } from '../../../lib/idempotency/idempotency.service.js';
 import {
   IDEMPOTENCY_RUNTIME,
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
 } from '../../../lib/idempotency/records/idempotency-runtime.js';
-import { IdempotencyService } from '../../../lib/idempotency/idempotency.service.js';
+import { JobRunner } from '../../../lib/jobs/job-runner.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { Candidate, type Participant } from '../../../lib/nest/leaders/candidate.js';
 import { LOCK_RUNTIME, LockRuntimeRef } from '../../../lib/nest/runtime-ref.js';
@@ -74,7 +75,7 @@ export class Process {
 
   /** Makes this an application without HTTP, which gives the others a head start for each tick. */
   becomeWorker(): void {
-    this.#runtime.jobs.headStart.state = () => 'started';
+    JobRunner.of(this.#runtime).headStart.state = () => 'started';
   }
 
   announceShutdown(): void {

@@ -13,7 +13,7 @@ import {
   type Timer,
   type TransferRequest,
 } from '../../../lib/core/contract/index.js';
-import { CLAIM_PREFIX } from '../../../lib/core/jobs/tick.js';
+import { CLAIM_PREFIX } from '../../../lib/core/keys/index.js';
 import type { Environment } from '../environment.js';
 import type { Host, Traffic } from './host.js';
 import type { StoreServer } from './store-server.js';

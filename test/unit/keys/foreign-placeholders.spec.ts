@@ -1,9 +1,9 @@
 import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
-import { Job } from '../../../lib/core/jobs/job.js';
 import { keyResolver, lockKey, type KeySource } from '../../../lib/core/keys/index.js';
 import { Idempotent } from '../../../lib/idempotency/index.js';
 import { DistributedLock, LeaderElection, OnOneInstance, WithoutOverlapping } from '../../../lib/index.js';
+import { Job } from '../../../lib/jobs/nest/job.js';
 import { electionOf } from '../../../lib/nest/leaders/leader-election.decorator.js';
 
 class Methods {

@@ -1,6 +1,7 @@
-import { cursorKey, decodeCursor, type Cursor } from '../../../../lib/core/jobs/cursor.js';
-import { claimKey, tickAt } from '../../../../lib/core/jobs/tick.js';
 import type { Lock, LockEvents } from '../../../../lib/index.js';
+import { claimKey } from '../../../../lib/jobs/claims/claim.js';
+import { cursorKey, decodeCursor, type Cursor } from '../../../../lib/jobs/durable/cursor.js';
+import { tickAt } from '../../../../lib/jobs/timetable/tick.js';
 import type { Process } from '../../model/process.js';
 import type { Grant } from '../../model/store-server.js';
 import type { World } from '../../model/world.js';

@@ -1,4 +1,4 @@
-import { CLAIM_PREFIX } from '../../../../lib/core/jobs/tick.js';
+import { CLAIM_PREFIX } from '../../../../lib/core/keys/index.js';
 import { isLockError, type RunJobOptions } from '../../../../lib/index.js';
 import type { Environment } from '../../environment.js';
 import type { Process } from '../../model/process.js';

@@ -1,4 +1,4 @@
-import { isUnfinished } from '../../../../lib/core/jobs/cursor.js';
+import { isUnfinished } from '../../../../lib/jobs/durable/cursor.js';
 import type { Invariant } from '../workload.js';
 import type { History, Run } from './history.js';
 import { MAX_CLOCK_SKEW_MS, ticksOf } from './plan.js';

@@ -1,6 +1,10 @@
 import type { DiscoveryService } from '@nestjs/core';
-import { nextCronTime } from '../../core/jobs/cron-internals.js';
-import { Job } from '../../core/jobs/job.js';
+import type { Method } from '../../nest/method-decorator.js';
+import { runtimeRefOf } from '../../nest/runtime-ref.js';
+import { AsyncContext } from '../../utils/async-context.js';
+import type { ScheduledRun } from '../claims/job-run.js';
+import { JobRunner } from '../job-runner.js';
+import { nextCronTime } from '../timetable/cron-internals.js';
 import {
   cronTick,
   cronTimetable,
@@ -9,11 +13,8 @@ import {
   startupTick,
   type Tick,
   type Timetable,
-} from '../../core/jobs/tick.js';
-import type { ScheduledRun } from '../../core/runtime/job-run.js';
-import { AsyncContext } from '../../utils/async-context.js';
-import type { Method } from '../method-decorator.js';
-import { runtimeRefOf } from '../runtime-ref.js';
+} from '../timetable/tick.js';
+import { Job } from './job.js';
 import {
   copySchedule,
   replaceScheduledMethods,
@@ -131,7 +132,8 @@ function scheduledJobOf(
 /** Runs what earlier ticks of a durable job have left, as the scheduler would, and keeps its cursor in the store. */
 export async function catchUp(scheduled: ScheduledJob): Promise<void> {
   const { instance, job, method, schedule } = scheduled;
-  void runtimeRefOf(instance, job.name).current?.jobs.watch(job.settingsFor(instance), schedule.timetable);
+  const runtime = runtimeRefOf(instance, job.name).current;
+  if (runtime) void JobRunner.of(runtime).watch(job.settingsFor(instance), schedule.timetable);
   await runTick(scheduled, undefined, () => method.call(instance));
 }
 
@@ -145,7 +147,7 @@ async function runTick(scheduled: ScheduledJob, tick: Tick | undefined, call: ()
   const ref = runtimeRefOf(instance, job.name);
   const runtime = ref.current ?? (await ref.started(job.name));
   const due = { tick, timetable: schedule.timetable };
-  return runtime.jobs.runTick(job.settingsFor(instance), due, (run) => callForTick(jobs, run, call));
+  return JobRunner.of(runtime).runTick(job.settingsFor(instance), due, (run) => callForTick(jobs, run, call));
 }
 
 class CronSchedule implements Schedule {

@@ -1,13 +1,14 @@
+import type { Backend } from '../../core/engine/backend/backend.js';
+import { marksOf } from '../../core/engine/backend/claim-owner.js';
+import { checkedInspect } from '../../core/engine/backend/reply-validation.js';
+import type { ClaimRequest, ClaimResult } from '../../core/engine/claims.js';
+import type { LockEngine } from '../../core/engine/lock-engine.js';
 import { sleep } from '../../utils/clock.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
-import type { Backend } from '../engine/backend/backend.js';
-import { marksOf } from '../engine/backend/claim-owner.js';
-import { checkedInspect } from '../engine/backend/reply-validation.js';
-import type { ClaimRequest, ClaimResult } from '../engine/claims.js';
-import type { LockEngine } from '../engine/lock-engine.js';
-import type { ClaimedJob, DurableJob } from '../jobs/job.js';
-import { claimKey, claimTtl, intervalTick, type Tick } from '../jobs/tick.js';
+import { intervalTick, type Tick } from '../timetable/tick.js';
+import { claimKey, claimTtl } from './claim.js';
 import { MAX_REMEMBERED_JOBS } from './job-run.js';
+import type { ClaimedJob, DurableJob } from './job-settings.js';
 
 /** `started`: a worker or a script, which cannot be told apart. `starting` includes a start-up that has failed. */
 export type InstanceState = 'listening' | 'started' | 'starting';

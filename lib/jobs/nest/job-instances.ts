@@ -1,7 +1,7 @@
-import { Job } from '../../core/jobs/job.js';
-import { isScheduled } from '../jobs/schedule-internals.js';
-import { tickOwner } from '../jobs/scheduler.js';
-import type { DecoratedClass, Registration } from './decorated-classes.js';
+import type { DecoratedClass, Registration } from '../../nest/discovery/decorated-classes.js';
+import { Job } from './job.js';
+import { isScheduled } from './schedule-internals.js';
+import { tickOwner } from './scheduler.js';
 
 /** A job on one instance of its class. */
 export interface JobInstance extends Registration {
@@ -19,7 +19,8 @@ export interface JobInstance extends Registration {
 
 export function jobInstancesOf({ type, registrations, methods }: DecoratedClass): JobInstance[] {
   const found: JobInstance[] = [];
-  for (const { name, method, jobs } of methods) {
+  for (const { name, method } of methods) {
+    const jobs = Job.allOf(type.prototype, name);
     const owner = tickOwner(jobs);
     const label = `${type.name}.${name}`;
     for (const job of jobs) {

@@ -1,9 +1,9 @@
+import type { Lock } from '../../core/engine/holding/lock.js';
+import { isRetryable, LockLostError, LockUnavailableError } from '../../core/errors/index.js';
 import { onAbort } from '../../utils/cancellation.js';
-import type { Lock } from '../engine/holding/lock.js';
-import { isRetryable, LockLostError, LockUnavailableError } from '../errors/index.js';
-import { isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
+import { lockOptions, reportRun, subjectOf } from '../claims/job-run.js';
+import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import type { DurableProgress } from './durable-progress.js';
-import { lockOptions, reportRun, subjectOf } from './job-run.js';
 import type { CursorVersion } from './stored-cursor.js';
 
 /**

@@ -1,10 +1,9 @@
-import 'reflect-metadata';
-import { section } from '../../utils/pages.js';
-import { LockOptionsError } from '../errors/index.js';
-import { checkKey, checkText, declaredName, NameTemplate } from '../keys/index.js';
-import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../options/index.js';
-import type { CronJobLike } from './cron-internals.js';
-import { cronTick, cronTimetable, tickAt, type ClaimLimits, type Tick, type Timetable } from './tick.js';
+import { checkKey, checkText, declaredName, NameTemplate } from '../core/keys/index.js';
+import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../core/options/index.js';
+import { section } from '../utils/pages.js';
+import type { JobSettings } from './claims/job-settings.js';
+import type { CronJobLike } from './timetable/cron-internals.js';
+import { cronTick, cronTimetable, tickAt, type Tick, type Timetable } from './timetable/tick.js';
 
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
@@ -98,33 +97,8 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
   readonly template?: string;
 }
 
-/** The validated options of a job. */
-export interface JobSettings {
-  /** Where the job is defined, for error messages. */
-  readonly name: string;
-  readonly key: string;
-  readonly store: string | undefined;
-  readonly template: string | undefined;
-  readonly onOneInstance: ClaimLimits | undefined;
-  /** Set if the job has `catchUp` or `retries`. In ms. */
-  readonly durable:
-    { readonly catchUp: number | undefined; readonly retries: number; readonly retryDelay: number } | undefined;
-  /** With the units that were given, because the lock reads them again. */
-  readonly withoutOverlapping: Pick<WithoutOverlappingOptions, 'ttl' | 'maxHold'> | undefined;
-}
-
-export type ClaimedJob = JobSettings & { readonly onOneInstance: object };
-export type DurableJob = ClaimedJob & { readonly durable: object };
-
-export const isClaimed = (job: JobSettings): job is ClaimedJob => job.onOneInstance !== undefined;
-export const isDurable = (job: JobSettings): job is DurableJob => job.durable !== undefined;
-
-export type JobKind = 'onOneInstance' | 'withoutOverlapping';
-
-const JOB = Symbol.for('nestjs-distributed-lock:job');
-
-const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
-const CLAIM_RULES = {
+export const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
+export const CLAIM_RULES = {
   maxClockSkew: rules.durationOr('1m', 0),
   maxDelay: rules.durationOr('1m', 1_000),
   catchUp: rules.optional(rules.duration({ min: 1_000 })),
@@ -132,7 +106,7 @@ const CLAIM_RULES = {
   retryDelay: rules.optional(rules.duration({ min: 0 })),
 };
 const DEFAULT_RETRY_DELAY_MS = 10_000;
-const LOCK_RULES = {
+export const LOCK_RULES = {
   ttl: rules.optional(rules.duration({ min: 10 })),
   maxHold: rules.optional(rules.duration({ min: 1, infinite: true })),
 };
@@ -182,7 +156,7 @@ export function readJobCall(
   return { job, tick: firedAt ? cronTick(tick, firedAt) : undefined, timetable: cronTimetable(tick) };
 }
 
-function durableOf(options: Values<typeof CLAIM_RULES>, callSite: string): JobSettings['durable'] {
+export function durableOf(options: Values<typeof CLAIM_RULES>, callSite: string): JobSettings['durable'] {
   const { catchUp, retries = 0, retryDelay = DEFAULT_RETRY_DELAY_MS } = options;
   if (options.retryDelay !== undefined && options.retries === undefined)
     throw optionError(callSite, 'retryDelay is set, but a failed run is not repeated without retries. Set retries too');
@@ -199,109 +173,5 @@ function checkJobKey(value: unknown, name: string, callSite: string): string {
     `the key is "${key}", but a job's key can have only <this.…> placeholders. Call LockService.runJob() for all values at once instead, ` +
       'with the scheduled time as its tick, and with withoutOverlapping: true in place of @WithoutOverlapping(). ' +
       `See ${section('Jobs named at run time', 'reference/jobs.md')}`,
-  );
-}
-
-/** The advice for jobs with `@OnOneInstance()` that were given a shared key in order to exclude each other. */
-export const COMMON_LOCK_ADVICE =
-  'To keep two jobs from running at the same time, remove the shared key from their job decorators, ' +
-  "and add a common lock below those, such as @DistributedLock('ledger', { wait: '30m' })";
-
-/** One decorated method. Both decorators of a method describe the same job, whatever is between them. */
-export class Job {
-  onOneInstance: JobSettings['onOneInstance'];
-  durable: JobSettings['durable'];
-  withoutOverlapping: JobSettings['withoutOverlapping'];
-  private givenKey: NameTemplate | undefined;
-  store: string | undefined;
-
-  /** @param name `Class.method` */
-  constructor(readonly name: string) {}
-
-  /** @throws LockOptionsError that names each job without a key */
-  static requireKeys(jobs: readonly Job[]): void {
-    const missing = jobs.filter((job) => job.givenKey === undefined);
-    if (missing.length > 0) throw missingKeyError(missing);
-  }
-
-  /** Returns the job of a method, followed by the jobs of the methods that it overrides. */
-  static allOf(object: object | null, method: string | symbol): Job[] {
-    if (object === null || !Reflect.hasMetadata(JOB, object, method)) return [];
-    const job = Job.declaredBy(object, method);
-    const inherited = Job.allOf(Reflect.getPrototypeOf(object), method);
-    return job ? [job, ...inherited] : inherited;
-  }
-
-  /** Returns the job that a class declares for a method, ignoring its base classes. */
-  static declaredBy(prototype: object, method: string | symbol): Job | undefined {
-    return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
-  }
-
-  /** @throws LockOptionsError if neither decorator has set it */
-  get key(): NameTemplate {
-    if (this.givenKey === undefined) throw missingKeyError([this]);
-    return this.givenKey;
-  }
-
-  get template(): string {
-    return this.key.text;
-  }
-
-  /** @throws LockKeyError if a `<this.…>` placeholder has no valid value */
-  settingsFor(instance: unknown): JobSettings {
-    const { name, store, template, onOneInstance, durable, withoutOverlapping } = this;
-    return { name, key: this.key.resolve(instance), store, template, onOneInstance, durable, withoutOverlapping };
-  }
-
-  /**
-   * Stores the job on the prototype, because another decorator may replace the function without copying its metadata.
-   */
-  markOn(prototype: object, method: string | symbol, wrapper: object): void {
-    Reflect.defineMetadata(JOB, this, prototype, method);
-    Reflect.defineMetadata(JOB, this, wrapper);
-  }
-
-  /** Whether a function is the decorated method, as opposed to an override or a mock of it. */
-  isMethod(method: object): boolean {
-    return Reflect.getMetadata(JOB, method) === this;
-  }
-
-  /**
-   * Adds the options of one decorator.
-   *
-   * @throws LockOptionsError, LockKeyError if they are invalid, or conflict with those of the other decorator
-   */
-  configure(kind: JobKind, given: unknown, callSite: string): void {
-    if (this[kind] !== undefined) throw optionError(callSite, 'the method has this decorator twice');
-    const shape = { callSite, example: "{ key: 'nightly-export' }" };
-    const options = typeof given === 'string' || typeof given === 'function' ? { key: given } : given;
-    let common: Values<typeof JOB_RULES>;
-    if (kind === 'onOneInstance') {
-      const values = readOptions(shape, { ...JOB_RULES, ...CLAIM_RULES }, options);
-      common = this.onOneInstance = values;
-      this.durable = durableOf(values, callSite);
-    } else {
-      common = readOptions(shape, { ...JOB_RULES, ...LOCK_RULES }, options);
-      this.withoutOverlapping = { ...(options as WithoutOverlappingOptions) };
-    }
-    const { key, store } = common;
-    const agreed = (name: string, here: string | undefined, there: string | undefined, advice: string) => {
-      if (here === undefined || there === undefined || here === there) return here ?? there;
-      const problem = `its ${name} is "${here}", but the other decorator of the method says "${there}"`;
-      throw optionError(callSite, `${problem}. ${advice}`);
-    };
-    agreed('key', key, this.givenKey?.text, `A job has one key. ${COMMON_LOCK_ADVICE}`);
-    if (key !== undefined) this.givenKey = new NameTemplate(key, callSite);
-    this.store = agreed('store', store, this.store, 'A job has one store');
-  }
-}
-
-/** The key that it advises is the one that 0.1.0 derived, under which running instances claim ticks and hold locks. */
-function missingKeyError(jobs: readonly Job[]): LockOptionsError {
-  const fixes = jobs.map((job) => `@${job.onOneInstance ? 'OnOneInstance' : 'WithoutOverlapping'}('${job.name}')`);
-  return new LockOptionsError(
-    'A job needs a key, or it could run twice in a deploy that renames its class or method. ' +
-      `Write ${[...new Set(fixes)].join(', ')}, or pass that text as the option key. ` +
-      'For a job that is already deployed, use exactly this key, with the names that the deployed code has.',
   );
 }

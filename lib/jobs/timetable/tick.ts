@@ -18,40 +18,6 @@ export interface Timetable {
   after(time: number): number | undefined;
 }
 
-/** The options that decide how long a tick can start, in ms. */
-export interface ClaimLimits {
-  readonly maxClockSkew: number;
-  readonly maxDelay: number;
-}
-
-/** The prefix of all claims. No lock key can start with it, because `checkKey()` takes it for a placeholder. */
-export const CLAIM_PREFIX = '<tick>:';
-
-/**
- * Returns the key under which a tick of a job is claimed. The job's key stays as it is spelled: no client chooses it,
- * and beside an instance of 0.1.0, its canonical form would let a tick run twice.
- */
-export function claimKey(jobKey: string, tick: Tick): string {
-  return `${CLAIM_PREFIX}${jobKey}:${tick.id}`;
-}
-
-/** Reverses {@link claimKey}. The claim of a timeout has no time. */
-export function parseClaimKey(key: string): { readonly jobKey: string; readonly time: number | undefined } {
-  const end = key.lastIndexOf(':');
-  const time = Number(key.slice(end + 1));
-  return { jobKey: key.slice(CLAIM_PREFIX.length, end), time: Number.isNaN(time) ? undefined : time };
-}
-
-/** Returns the end of `maxDelay`, in ms since the epoch. */
-export function deadlineOf({ time, window }: Tick, { maxDelay }: ClaimLimits): number {
-  return time + window + maxDelay;
-}
-
-/** Returns how long a claim must last, in ms: until the deadline has passed on the slowest clock. */
-export function claimTtl(tick: Tick, limits: ClaimLimits, now: number): number {
-  return Math.ceil(deadlineOf(tick, limits) - Math.min(tick.time, now) + limits.maxClockSkew);
-}
-
 export function tickAt(time: number): Tick {
   return { id: String(time), time, window: 0 };
 }

@@ -1,10 +1,11 @@
+import { checkedInspect } from '../../core/engine/backend/reply-validation.js';
+import { isLockError } from '../../core/errors/index.js';
+import { canonicalKey } from '../../core/keys/index.js';
 import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
-import { checkedInspect } from '../engine/backend/reply-validation.js';
-import { isLockError } from '../errors/index.js';
-import { isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
-import { deadlineOf, tickAt, type Tick } from '../jobs/tick.js';
-import { canonicalKey } from '../keys/index.js';
+import { deadlineOf } from '../claims/claim.js';
+import { tickAt, type Tick } from '../timetable/tick.js';
+import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import { durableClaim, inspectClaim, type Claimant } from './durable-claims.js';
 import type { DurableProgress } from './durable-progress.js';
 import { DurableSteps } from './durable-steps.js';

@@ -1,11 +1,11 @@
 // What the start-up refuses in the jobs of an application.
 import { LockOptionsError } from '../../core/errors/index.js';
-import { COMMON_LOCK_ADVICE } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
-import { isScheduled } from '../jobs/schedule-internals.js';
-import type { ScheduledJob } from '../jobs/scheduler.js';
-import { runtimeRefOf } from '../runtime-ref.js';
+import { runtimeRefOf } from '../../nest/runtime-ref.js';
 import type { JobInstance } from './job-instances.js';
+import { COMMON_LOCK_ADVICE } from './job.js';
+import { isScheduled } from './schedule-internals.js';
+import type { ScheduledJob } from './scheduler.js';
 
 /**
  * @param schedule what the scheduler has registered for the job

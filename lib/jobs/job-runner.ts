@@ -1,18 +1,29 @@
-import { sleep } from '../../utils/clock.js';
-import { ForgetfulMap } from '../../utils/forgetful-map.js';
-import type { Backend } from '../engine/backend/backend.js';
-import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
-import type { Cursor } from '../jobs/cursor.js';
-import { isClaimed, isDurable, type JobSettings } from '../jobs/job.js';
-import { keepsCursors, requireJobSupport } from '../jobs/store-support.js';
-import { deadlineOf, type Tick, type Timetable } from '../jobs/tick.js';
-import type { ContendedInfo } from '../options/index.js';
-import { DurableCall } from './durable-call.js';
-import { recordPlainRun } from './durable-claims.js';
-import { durableId, DurableProgress, type DurableContext, type DurableRequest } from './durable-progress.js';
-import { HeadStart } from './head-start.js';
-import { currentTick, lockOptions, MAX_REMEMBERED_JOBS, reportRun, subjectOf, type ScheduledRun } from './job-run.js';
-import type { LockRuntime } from './lock-runtime.js';
+import type { Backend } from '../core/engine/backend/backend.js';
+import type { LockEvents, LockEventSubject } from '../core/engine/reporting/lock-events.js';
+import type { ContendedInfo } from '../core/options/index.js';
+import type { LockRuntime } from '../core/runtime/lock-runtime.js';
+import { sleep } from '../utils/clock.js';
+import { ForgetfulMap } from '../utils/forgetful-map.js';
+import { deadlineOf } from './claims/claim.js';
+import { HeadStart } from './claims/head-start.js';
+import {
+  currentTick,
+  lockOptions,
+  MAX_REMEMBERED_JOBS,
+  reportRun,
+  subjectOf,
+  type ScheduledRun,
+} from './claims/job-run.js';
+import { isClaimed, isDurable, type JobSettings } from './claims/job-settings.js';
+import type { Cursor } from './durable/cursor.js';
+import { DurableCall } from './durable/durable-call.js';
+import { recordPlainRun } from './durable/durable-claims.js';
+import { durableId, DurableProgress, type DurableContext, type DurableRequest } from './durable/durable-progress.js';
+import { keepsCursors, requireJobSupport } from './store-support.js';
+import type { Tick, Timetable } from './timetable/tick.js';
+
+/** A property of the runtime, so that the ESM and CommonJS builds find the same runner. */
+const RUNNER = Symbol.for('nestjs-distributed-lock:job-runner');
 
 const WATCH_INTERVAL_MS = 60_000;
 
@@ -37,6 +48,10 @@ export class JobRunner implements DurableContext {
     readonly wallClock: () => number,
   ) {
     this.headStart = new HeadStart(runtime.engine, wallClock);
+  }
+
+  static of(runtime: LockRuntime & { [RUNNER]?: JobRunner }): JobRunner {
+    return (runtime[RUNNER] ??= new JobRunner(runtime, runtime.wallClock));
   }
 
   /**

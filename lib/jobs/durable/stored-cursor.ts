@@ -1,12 +1,12 @@
+import { EXCLUSIVE } from '../../core/contract/index.js';
+import type { Backend } from '../../core/engine/backend/backend.js';
+import { ownerToken } from '../../core/engine/backend/owner-token.js';
+import { checkAcquired, checkedInspect, checkedTransfer } from '../../core/engine/backend/reply-validation.js';
+import { isRetryable, LockShutdownError, LockStoreError, LockUnavailableError } from '../../core/errors/index.js';
 import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
-import { EXCLUSIVE } from '../contract/index.js';
-import type { Backend } from '../engine/backend/backend.js';
-import { ownerToken } from '../engine/backend/owner-token.js';
-import { checkAcquired, checkedInspect, checkedTransfer } from '../engine/backend/reply-validation.js';
-import { isRetryable, LockShutdownError, LockStoreError, LockUnavailableError } from '../errors/index.js';
-import { cursorKey, decodeCursor, encodeCursor, type Cursor } from '../jobs/cursor.js';
-import type { JobContext } from './job-run.js';
+import type { JobContext } from '../claims/job-run.js';
+import { cursorKey, decodeCursor, encodeCursor, type Cursor } from './cursor.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 

@@ -1,7 +1,7 @@
-import { Job, type JobKind, type OnOneInstanceOptions, type WithoutOverlappingOptions } from '../../core/jobs/job.js';
 import { optionError } from '../../core/options/index.js';
-import { BodyProbe } from '../decorators/body-probe.js';
-import { isConnectable, keepEmitted } from '../decorators/emit-result.js';
+import { BodyProbe } from '../../nest/decorators/body-probe.js';
+import { isConnectable, keepEmitted } from '../../nest/decorators/emit-result.js';
+import { requireAwaitingCaller } from '../../nest/discovery/unawaited-methods.js';
 import {
   decoratedMethod,
   refuseBareUse,
@@ -9,8 +9,11 @@ import {
   returnShape,
   streamShapeOf,
   type Method,
-} from '../method-decorator.js';
-import { injectRuntimeRef, runtimeRefOf } from '../runtime-ref.js';
+} from '../../nest/method-decorator.js';
+import { injectRuntimeRef, runtimeRefOf } from '../../nest/runtime-ref.js';
+import type { OnOneInstanceOptions, WithoutOverlappingOptions } from '../job-options.js';
+import { JobRunner } from '../job-runner.js';
+import { Job, type JobKind } from './job.js';
 import { takeScheduledRun } from './scheduler.js';
 
 /**
@@ -94,6 +97,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
     const job = declared ?? new Job(`${target.constructor.name}.${String(name)}`);
     const callSite = `${use} on ${job.name}`;
     job.configure(kind, given, callSite);
+    if (kind === 'withoutOverlapping') requireAwaitingCaller(target, name, callSite);
     // The other job decorator has already wrapped the method.
     if (declared !== undefined) return;
     if (returnShape(target, name, method, callSite) !== 'promise') throw streamError(callSite);
@@ -103,7 +107,7 @@ function jobDecorator(kind: JobKind, use: string, given: unknown): MethodDecorat
       probe.withhold();
       const scheduled = takeScheduledRun(job);
       const ref = runtimeRefOf(this, callSite);
-      const { jobs } = ref.current ?? (await ref.started(callSite));
+      const jobs = JobRunner.of(ref.current ?? (await ref.started(callSite)));
       return jobs.run(job.settingsFor(this), scheduled, async () => {
         const result = keepEmitted(await body.apply(this, args));
         if (streamShapeOf(result) !== undefined && !isConnectable(result as object)) throw streamError(callSite);

@@ -1,11 +1,11 @@
-import type { Backend } from '../engine/backend/backend.js';
-import type { LockEvents } from '../engine/reporting/lock-events.js';
-import { isBehind, isUnfinished, type Cursor } from '../jobs/cursor.js';
-import type { DurableJob } from '../jobs/job.js';
-import type { Tick, Timetable } from '../jobs/tick.js';
-import { optionError } from '../options/index.js';
-import type { HeadStart } from './head-start.js';
-import { subjectOf, type JobContext, type ScheduledRun } from './job-run.js';
+import type { Backend } from '../../core/engine/backend/backend.js';
+import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
+import { optionError } from '../../core/options/index.js';
+import type { HeadStart } from '../claims/head-start.js';
+import { subjectOf, type JobContext, type ScheduledRun } from '../claims/job-run.js';
+import type { DurableJob } from '../claims/job-settings.js';
+import type { Tick, Timetable } from '../timetable/tick.js';
+import { isBehind, isUnfinished, type Cursor } from './cursor.js';
 import { StoredCursor, type CursorVersion } from './stored-cursor.js';
 
 export interface DurableContext extends JobContext {

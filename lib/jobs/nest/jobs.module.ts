@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { DiscoveryModule } from '@nestjs/core';
-import { InstanceStatus } from '../jobs/instance-status.js';
-import { LockLifecycleModule } from '../lifecycle.module.js';
+import { LockLifecycleModule } from '../../nest/lifecycle.module.js';
+import { InstanceStatus } from './instance-status.js';
 import { JobRegistry } from './job-registry.js';
 
 /** Provides one {@link JobRegistry} for an application, however many `LockModule`s it has. */

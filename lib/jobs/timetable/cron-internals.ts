@@ -1,7 +1,7 @@
 // `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed
 // but not documented.
+import { hasMethod, optionError } from '../../core/options/index.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
-import { hasMethod, optionError } from '../options/index.js';
 
 /** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
 export interface CronJobLike {

@@ -1,7 +1,7 @@
-import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
-import type { LockStore } from '../contract/index.js';
-import { optionError, type ResolvedLockOptions } from '../options/index.js';
-import type { JobSettings } from './job.js';
+import type { LockStore } from '../core/contract/index.js';
+import { optionError, type ResolvedLockOptions } from '../core/options/index.js';
+import { BEFORE_CHANGING_STORE } from '../utils/pages.js';
+import type { JobSettings } from './claims/job-settings.js';
 
 /** Whether a store can keep the progress of durable jobs. */
 export function keepsCursors(store: LockStore): boolean {

@@ -1,17 +1,17 @@
 import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { runKey } from '../../core/jobs/cursor.js';
-import { Job } from '../../core/jobs/job.js';
-import type { Timetable } from '../../core/jobs/tick.js';
 import { canonicalKey } from '../../core/keys/index.js';
-import { checkTimer } from '../jobs/schedule-internals.js';
-import { catchUp, interceptScheduler, type ScheduledJob } from '../jobs/scheduler.js';
-import { Startup, type StartupParticipant } from '../lifecycle.module.js';
-import { locksOf } from '../lock-metadata.js';
-import { RunOnce } from '../run-once.js';
-import { decoratedClasses } from './decorated-classes.js';
+import { decoratedClasses } from '../../nest/discovery/decorated-classes.js';
+import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
+import { locksOf } from '../../nest/lock-metadata.js';
+import { RunOnce } from '../../nest/run-once.js';
+import { runKey } from '../durable/cursor.js';
+import type { Timetable } from '../timetable/tick.js';
 import { checkKeys, checkTicks } from './job-checks.js';
 import { jobInstancesOf, type JobInstance } from './job-instances.js';
+import { Job } from './job.js';
+import { checkTimer } from './schedule-internals.js';
+import { catchUp, interceptScheduler, type ScheduledJob } from './scheduler.js';
 
 const logger = new Logger('LockModule');
 
@@ -47,10 +47,13 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
   /** @throws LockOptionsError if a job has no key, or a timer has a delay that Node cannot use */
   beforeInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
-    Job.requireKeys(classes.flatMap(({ methods }) => methods.flatMap(({ jobs }) => jobs)));
+    Job.requireKeys(
+      classes.flatMap(({ type, methods }) => methods.flatMap(({ name }) => Job.allOf(type.prototype, name))),
+    );
     for (const { type, methods } of classes) {
-      for (const { name, method, jobs } of methods)
-        if (jobs.length > 0 || locksOf(method).length > 0) checkTimer(method, `${type.name}.${name}`);
+      for (const { name, method } of methods)
+        if (Job.allOf(type.prototype, name).length > 0 || locksOf(method).length > 0)
+          checkTimer(method, `${type.name}.${name}`);
     }
     this.jobs = classes.flatMap(jobInstancesOf);
     this.elections = classes.flatMap(({ election }) => election?.key ?? []).map(canonicalKey);

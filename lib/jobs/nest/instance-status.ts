@@ -1,7 +1,7 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import type { InstanceState } from '../../core/runtime/head-start.js';
-import { Startup, type StartupParticipant } from '../lifecycle.module.js';
+import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
+import type { InstanceState } from '../claims/head-start.js';
 
 /** Tells how far the application has come towards serving requests. */
 @Injectable()

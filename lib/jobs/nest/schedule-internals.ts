@@ -2,10 +2,10 @@
 // package is optional.
 import 'reflect-metadata';
 import type { DiscoveryService } from '@nestjs/core';
-import type { CronJobLike } from '../../core/jobs/cron-internals.js';
 import { optionError, rules } from '../../core/options/index.js';
 import { MAX_TIMEOUT_MS } from '../../utils/clock.js';
 import { show } from '../../utils/show.js';
+import type { CronJobLike } from '../timetable/cron-internals.js';
 
 const CRON_OPTIONS = 'SCHEDULE_CRON_OPTIONS';
 const TIMER_OPTIONS = { interval: 'SCHEDULE_INTERVAL_OPTIONS', timeout: 'SCHEDULE_TIMEOUT_OPTIONS' } as const;

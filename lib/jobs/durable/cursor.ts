@@ -1,7 +1,6 @@
 // The stored progress of a durable job. It is the label of a long lease, so it needs no table or method of its own.
+import { canonicalKey, CLAIM_PREFIX } from '../../core/keys/index.js';
 import { parseJson } from '../../utils/parse-json.js';
-import { canonicalKey } from '../keys/index.js';
-import { CLAIM_PREFIX } from './tick.js';
 
 const STATES = ['new', 'running', 'retrying', 'succeeded', 'failed'] as const;
 const CURSOR_SUFFIX = ':cursor';

@@ -1,13 +1,14 @@
 // While a deploy adds or removes `catchUp` or `retries`, plain and durable instances have the same job. Both claim each
 // tick. A plain instance runs the ticks that it wins, and any durable instance those that a durable one has won.
-import type { Backend } from '../engine/backend/backend.js';
-import { marksOf } from '../engine/backend/claim-owner.js';
-import { checkedInspect } from '../engine/backend/reply-validation.js';
-import { cursorKey, isUnfinished } from '../jobs/cursor.js';
-import type { ClaimedJob, DurableJob } from '../jobs/job.js';
-import { claimKey, claimTtl, deadlineOf, type Tick } from '../jobs/tick.js';
-import type { DurableContext } from './durable-progress.js';
-import type { JobContext } from './job-run.js';
+import type { Backend } from '../../core/engine/backend/backend.js';
+import { marksOf } from '../../core/engine/backend/claim-owner.js';
+import { checkedInspect } from '../../core/engine/backend/reply-validation.js';
+import { claimKey, claimTtl, deadlineOf } from '../claims/claim.js';
+import type { HeadStart } from '../claims/head-start.js';
+import type { JobContext } from '../claims/job-run.js';
+import type { ClaimedJob, DurableJob } from '../claims/job-settings.js';
+import type { Tick } from '../timetable/tick.js';
+import { cursorKey, isUnfinished } from './cursor.js';
 import { StoredCursor } from './stored-cursor.js';
 
 export interface Claimant {
@@ -17,7 +18,7 @@ export interface Claimant {
 
 /** Claims a tick for all durable instances, and returns who has it. */
 export async function durableClaim(
-  context: DurableContext,
+  context: JobContext & { readonly headStart: HeadStart },
   backend: Backend,
   job: DurableJob,
   tick: Tick,

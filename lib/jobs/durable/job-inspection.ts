@@ -1,10 +1,10 @@
 // The progress of a durable job, as the inspector and the command line show it.
-import type { Backend } from '../engine/backend/backend.js';
-import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from '../jobs/cursor.js';
-import type { JobSettings } from '../jobs/job.js';
-import { tickAt, type Timetable } from '../jobs/tick.js';
+import type { Backend } from '../../core/engine/backend/backend.js';
+import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import type { JobSettings } from '../claims/job-settings.js';
+import { tickAt, type Timetable } from '../timetable/tick.js';
+import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from './cursor.js';
 import { inspectClaim, type Claimant } from './durable-claims.js';
-import type { LockRuntime } from './lock-runtime.js';
 import { StoredCursor } from './stored-cursor.js';
 
 /** Each tick costs a search of the cron schedule, and a request for its claim. */
@@ -101,6 +101,8 @@ function ticksBetween(timetable: Timetable, from: number, to: number): number[] 
   return ticks;
 }
 
-function claimantOf({ jobs }: LockRuntime, { key, backend }: KnownJob, time: number): Promise<Claimant | undefined> {
-  return new StoredCursor(jobs, backend, key, () => true).persist(() => inspectClaim(backend, key, tickAt(time)));
+function claimantOf(runtime: LockRuntime, { key, backend }: KnownJob, time: number): Promise<Claimant | undefined> {
+  return new StoredCursor({ runtime, wallClock: runtime.wallClock }, backend, key, () => true).persist(() =>
+    inspectClaim(backend, key, tickAt(time)),
+  );
 }

@@ -1,11 +1,11 @@
 // What the runs of plain and durable jobs have in common.
+import type { Backend } from '../../core/engine/backend/backend.js';
+import type { LockEngine } from '../../core/engine/lock-engine.js';
+import type { LockEvents, LockEventSubject } from '../../core/engine/reporting/lock-events.js';
+import { UNTIL_RELEASED, type LockOptions } from '../../core/options/index.js';
+import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { AsyncContext } from '../../utils/async-context.js';
-import type { Backend } from '../engine/backend/backend.js';
-import type { LockEngine } from '../engine/lock-engine.js';
-import type { LockEvents, LockEventSubject } from '../engine/reporting/lock-events.js';
-import type { JobSettings } from '../jobs/job.js';
-import { UNTIL_RELEASED, type LockOptions } from '../options/index.js';
-import type { LockRuntime } from './lock-runtime.js';
+import type { JobSettings } from './job-settings.js';
 
 /** Bounds the memory of an application that names jobs after its data. */
 export const MAX_REMEMBERED_JOBS = 10_000;
