@@ -9,6 +9,7 @@ import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import { durableClaim, inspectClaim, type Claimant } from './durable-claims.js';
 import type { DurableProgress } from './durable-progress.js';
 import { DurableSteps } from './durable-steps.js';
+import { nextStep, type Step } from './next-step.js';
 import type { CursorVersion, StoredCursor } from './stored-cursor.js';
 
 /** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
@@ -76,12 +77,14 @@ export class DurableCall<T> {
     for (let polls = 0; !progress.isStopping;) {
       const found = await this.#read(progress.stored);
       const { cursor } = found;
-      if (cursor.tick > progress.horizon) return;
-      const due = isUnfinished(cursor) ? cursor.tick : await this.#nextDue(cursor);
-      if (due === undefined) {
-        if (await this.#passOver(found)) return;
-        continue;
+      const step = await this.#nextStep(cursor);
+      if (step.action === 'end') return;
+      if (step.action === 'pass') {
+        if ((await progress.stored.replace(found, step.cursor)) === undefined) continue;
+        progress.reportExpired(cursor, progress.horizon);
+        return;
       }
+      const due = step.cursor.tick;
       const timeLeft = this.#timeLeftToServers(cursor, due);
       if (timeLeft > 0) {
         await this.#sleep(Math.min(backoff(polls++, POLL_BACKOFF), timeLeft));
@@ -92,7 +95,7 @@ export class DurableCall<T> {
         [hadTurnFor, polls] = [found.owner, 0];
         if (await this.#awaitTurn(cursor, due)) continue;
       }
-      if (isBusy || !(await this.steps.take(found, due))) await this.#sleep(backoff(polls++, POLL_BACKOFF));
+      if (isBusy || !(await this.steps.take(found, step.cursor))) await this.#sleep(backoff(polls++, POLL_BACKOFF));
       // SQLite replies without a turn of the event loop, so a backlog could keep requests and renewals from running.
       else if (due < progress.horizon) await this.#sleep(0);
     }
@@ -104,42 +107,28 @@ export class DurableCall<T> {
     return found;
   }
 
-  /** Returns the oldest tick that is to run, up to the call's own. */
-  async #nextDue(cursor: Cursor): Promise<number | undefined> {
+  /** Passes over the ticks that have no durable claim. */
+  async #nextStep(cursor: Cursor): Promise<Step> {
     const { progress } = this;
-    const { context, backend } = progress;
+    const { context, backend, job, horizon } = progress;
     const { tick: own, timetable } = progress.request;
-    const catchesUp = progress.catchesUp(cursor);
-    const first = Math.min(cursor.next ?? Infinity, own?.time ?? Infinity);
-    for (let time = Math.max(cursor.tick, first - 1, progress.oldest - 1); time < progress.horizon;) {
-      time = Math.min(timetable?.after(time) ?? Infinity, own?.time ?? Infinity);
-      if (time > progress.horizon) break;
+    for (let searched = -Infinity; ;) {
+      const step = nextStep(cursor, { job, timetable, now: context.wallClock(), horizon, own: own?.time, searched });
+      if (step.action !== 'start') return step;
+      const time = step.cursor.tick;
       const tick = { ...tickAt(time), window: progress.window };
-      const claim = () => durableClaim(context, backend, progress.job, tick, () => progress.isStopping);
+      const claim = () => durableClaim(context, backend, job, tick, () => progress.isStopping);
       let claimant: Claimant | undefined;
       if (time === own?.time) claimant = this.#claimant ??= await claim();
       // Without `catchUp`, only a tick that has fired on some instance is due, and that one has a claim.
       else
-        claimant = await (catchesUp
+        claimant = await (progress.catchesUp(cursor)
           ? claim()
-          : progress.stored.persist(() => inspectClaim(backend, progress.job.key, tick)));
+          : progress.stored.persist(() => inspectClaim(backend, job.key, tick)));
       // The request may have outlasted the tick, and with it the claim of a plain instance.
-      if (claimant?.isDurable && time >= progress.oldest) return time;
+      if (claimant?.isDurable && time >= progress.oldest) return step;
+      searched = time;
     }
-    return undefined;
-  }
-
-  /** Moves the cursor past the ticks that are not to run. Returns `false` if it has changed in the meantime. */
-  async #passOver(found: CursorVersion): Promise<boolean> {
-    const { progress } = this;
-    const { cursor } = found;
-    const passed = { ...cursor, ...progress.after(progress.horizon, cursor) };
-    const isCurrent = passed.next === cursor.next && passed.catchUp === cursor.catchUp;
-    const isOutdated = (passed.next ?? Infinity) <= Math.min(cursor.next ?? Infinity, progress.context.wallClock());
-    if (isCurrent || isOutdated) return true;
-    if ((await progress.stored.replace(found, passed)) === undefined) return false;
-    progress.reportExpired(cursor, progress.horizon);
-    return true;
   }
 
   /** Waits for the retry delay and for the instances that are to go first. Returns whether that has taken time. */

@@ -6,6 +6,7 @@ import { subjectOf, type JobContext, type ScheduledRun } from '../claims/job-run
 import type { DurableJob } from '../claims/job-settings.js';
 import type { Tick, Timetable } from '../timetable/tick.js';
 import { isBehind, isUnfinished, type Cursor } from './cursor.js';
+import { oldestOf, ticksAfter } from './next-step.js';
 import { StoredCursor, type CursorVersion } from './stored-cursor.js';
 
 export interface DurableContext extends JobContext {
@@ -63,7 +64,7 @@ export class DurableProgress<T> {
       let repair: Cursor;
       if (found === undefined || (found.cursor.state === 'new' && found.cursor.tick > (since ?? Infinity))) {
         const tick = since ?? wallClock();
-        repair = { tick, attempt: 0, state: 'new', instance: '', ...this.after(tick, found?.cursor) };
+        repair = { tick, attempt: 0, state: 'new', instance: '', ...ticksAfter(tick, found?.cursor, this.request) };
       } else if (known !== undefined && isBehind(found.cursor, known)) repair = known;
       else break;
       found = (await stored.replace(found, repair)) ?? (await stored.read());
@@ -89,12 +90,6 @@ export class DurableProgress<T> {
       await stored.replace(found, { ...found.cursor, onServer: true });
   }
 
-  /** Returns what a cursor says of the ticks after `time`. */
-  after(time: number, cursor: Cursor | undefined): Pick<Cursor, 'next' | 'window' | 'catchUp'> {
-    const { catchUp = cursor?.catchUp } = this.job.durable;
-    return { next: this.request.timetable?.after(time), window: this.window || undefined, catchUp };
-  }
-
   /** Reports that the cursor has moved past ticks that were too old, up to the time `until`. */
   reportExpired(cursor: Cursor, until: number): void {
     const { next = Infinity } = cursor;
@@ -117,8 +112,7 @@ export class DurableProgress<T> {
 
   /** The time of the oldest tick that may still start. */
   get oldest(): number {
-    const { durable, onOneInstance } = this.job;
-    return this.context.wallClock() - this.window - (durable.catchUp ?? onOneInstance.maxDelay);
+    return oldestOf({ ...this.request, now: this.context.wallClock() });
   }
 
   storedUntil(givesUp: () => boolean): StoredCursor {

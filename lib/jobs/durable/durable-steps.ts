@@ -4,6 +4,7 @@ import { onAbort } from '../../utils/cancellation.js';
 import { lockOptions, reportRun, subjectOf } from '../claims/job-run.js';
 import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import type { DurableProgress } from './durable-progress.js';
+import { afterFailure } from './next-step.js';
 import type { CursorVersion } from './stored-cursor.js';
 
 /**
@@ -21,7 +22,7 @@ export class DurableSteps<T> {
   ) {}
 
   /** Takes the job's lock, and runs the tick or deals with its crashed run. Returns `false` without the lock. */
-  take(found: CursorVersion, due: number): Promise<boolean> {
+  take(found: CursorVersion, next: Cursor): Promise<boolean> {
     const { progress } = this;
     const { key, withoutOverlapping } = progress.job;
     const keys = withoutOverlapping === undefined ? runKey(key) : [key, runKey(key)];
@@ -35,7 +36,7 @@ export class DurableSteps<T> {
       const step = async (lock: Lock): Promise<true> => {
         // A run that hangs must not keep this instance from the next one.
         if (withoutOverlapping?.maxHold !== undefined) onAbort(lock.signal, () => resolve(true));
-        await (found.cursor.state === 'running' ? this.#recover(found) : this.#attempt(found, due, lock));
+        await (found.cursor.state === 'running' ? this.#recover(found) : this.#attempt(found, next, lock));
         return true;
       };
       progress.context.runtime.withLock(keys, options, step).then(resolve, reject);
@@ -57,18 +58,16 @@ export class DurableSteps<T> {
     await progress.stored.replace(found, failed);
   }
 
-  async #attempt(found: CursorVersion, tick: number, lock: Lock): Promise<void> {
+  async #attempt(found: CursorVersion, next: Cursor, lock: Lock): Promise<void> {
     const { progress } = this;
     const { runtime, headStart } = progress.context;
     const { cursor } = found;
     // A shutdown waits for these writes: without them, another instance would take the run for a crashed one.
     const stored = progress.storedUntil(this.isInterrupted);
-    const next = isUnfinished(cursor)
-      ? { attempt: cursor.attempt + 1 }
-      : { attempt: 1, ...progress.after(tick, cursor) };
+    const { tick } = next;
     const instance = runtime.engine.label;
     const onServer = headStart.state() === 'listening' || undefined;
-    const running: Cursor = { ...cursor, ...next, tick, state: 'running', retryAt: undefined, instance, onServer };
+    const running: Cursor = { ...next, instance, onServer };
     const started = await stored.replace(found, running);
     if (started === undefined) return;
     if (!lock.held || progress.isStopping) {
@@ -100,8 +99,6 @@ export class DurableSteps<T> {
   }
 
   #afterFailure(cursor: Cursor): Cursor {
-    const { retries, retryDelay } = this.progress.job.durable;
-    if (cursor.attempt > retries) return { ...cursor, state: 'failed' };
-    return { ...cursor, state: 'retrying', retryAt: Math.ceil(this.progress.context.wallClock() + retryDelay) };
+    return afterFailure(cursor, { job: this.progress.job, now: this.progress.context.wallClock() });
   }
 }
