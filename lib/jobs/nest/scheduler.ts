@@ -4,7 +4,7 @@ import { runtimeRefOf } from '../../nest/runtime-ref.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { ScheduledRun } from '../claims/job-run.js';
 import { JobRunner } from '../job-runner.js';
-import { nextCronTime } from '../timetable/cron-internals.js';
+import { cronTimeAfter } from '../timetable/cron-internals.js';
 import {
   cronTick,
   cronTimetable,
@@ -182,11 +182,12 @@ class CronSchedule implements Schedule {
     if (this.#cronJob === undefined && !this.registry.doesExist('cron', this.name)) await Promise.resolve();
     const cronJob = (this.#cronJob ??= this.registry.getCronJob(this.name));
     const firedAt = cronJob.lastDate();
-    const tick = firedAt && firedAt !== this.#seen ? cronTick(cronJob, firedAt) : undefined;
+    const hasFired = firedAt && firedAt !== this.#seen;
+    const tick = hasFired ? cronTick(cronJob, firedAt) : undefined;
     // Deferred: if the next tick passes while `cron` 4 sets its timer, it fires twice in a row with the same date.
     void Promise.resolve().then(() => (this.#seen = firedAt));
     try {
-      return await run(tick);
+      return hasFired && tick === undefined ? undefined : await run(tick);
     } finally {
       // With `waitForCompletion`, the timer sets the date during a run without calling the job.
       this.#seen = cronJob.lastDate();
@@ -196,7 +197,7 @@ class CronSchedule implements Schedule {
   nextTick(): number | undefined {
     if (!this.registry.doesExist('cron', this.name)) return undefined;
     const cronJob = this.registry.getCronJob(this.name);
-    return (cronJob.isActive ?? cronJob.running) ? nextCronTime(cronJob) : undefined;
+    return (cronJob.isActive ?? cronJob.running) ? cronTimeAfter(cronJob, Date.now()) : undefined;
   }
 }
 

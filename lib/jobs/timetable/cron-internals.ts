@@ -1,6 +1,8 @@
 // `CronJob` does not report for which time it has fired. Its `cronTime` can compute that, with members that are typed
-// but not documented.
+// but not documented. Around a change of the clocks, it also finds times that the expression does not have, so it is
+// asked only for local times.
 import { hasMethod, optionError } from '../../core/options/index.js';
+import { tickAfter } from './local-time.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
 
 /** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
@@ -11,17 +13,23 @@ export interface CronJobLike {
 
 /** Luxon's `DateTime`. */
 interface ZonedTime {
+  /** In minutes. */
+  readonly offset: number;
   toMillis(): number;
+  toUTC(): ZonedTime;
   plus(ms: number): ZonedTime;
 }
 
 interface CronTime {
   readonly source: string | ZonedTime;
+  /** The hours that the expression has, as keys. */
+  readonly hour: object;
   sendAt(): ZonedTime;
   getNextDateFrom(start: ZonedTime): ZonedTime;
 }
 
 const CRON_RESOLUTION_MS = 1_000;
+const MINUTE_MS = 60_000;
 
 /**
  * The results of searches, by schedule, direction and second. A search takes milliseconds, and thousands of jobs can be
@@ -36,7 +44,7 @@ const searchResults = new ForgetfulMap<string, number>(1_000);
  * @throws LockOptionsError for a version of `cron` that lacks the members
  */
 export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number): number {
-  return search(job, now, searchBackwards);
+  return search(job, now, 'previous');
 }
 
 /**
@@ -45,13 +53,29 @@ export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number
  * @throws LockOptionsError as {@link previousCronTime} does
  */
 export function cronTimeAfter(job: Pick<CronJobLike, 'cronTime'>, time: number): number | undefined {
-  const next = search(job, time, searchForwards);
+  const next = search(job, time, 'next');
   return next > time ? next : undefined;
+}
+
+/**
+ * Whether `cron` has fired for a time that is no tick: an hour early when the clocks go back, or in the second pass of
+ * the repeated hour. The latest tick has then had a firing of its own.
+ */
+export function isExtraFiring(job: Pick<CronJobLike, 'cronTime'>, firedAt: number, latest: number): boolean {
+  if (firedAt - latest < CRON_RESOLUTION_MS) return false;
+  const scheduled = search(job, Math.max(latest, firedAt - MINUTE_MS), 'firing');
+  return latest < scheduled && scheduled <= firedAt;
 }
 
 type NextAfter = (time: number) => number;
 
-function search(job: Pick<CronJobLike, 'cronTime'>, time: number, find: typeof searchForwards): number {
+const SEARCHES = {
+  previous: (schedule: CronTime, time: number) => searchBackwards(nextAfterIn(schedule), time),
+  next: (schedule: CronTime, time: number) => nextAfterIn(schedule)(time),
+  firing: (schedule: CronTime, time: number) => schedule.getNextDateFrom(at(schedule.sendAt(), time)).toMillis(),
+};
+
+function search(job: Pick<CronJobLike, 'cronTime'>, time: number, kind: keyof typeof SEARCHES): number {
   const schedule = scheduleOf(job);
   if (schedule === undefined) {
     throw optionError(
@@ -60,44 +84,43 @@ function search(job: Pick<CronJobLike, 'cronTime'>, time: number, find: typeof s
     );
   }
   if (typeof schedule.source !== 'string') return schedule.source.toMillis();
-  // All properties, because the names of those that hold the time zone depend on the version of `cron`.
-  const second = Math.floor(time / CRON_RESOLUTION_MS);
-  const id = JSON.stringify([find === searchForwards, second, Object.entries(schedule)]);
-  const found = searchResults.get(id) ?? find(nextAfterIn(schedule), time);
+  // The names of the properties that hold the time zone depend on the version of `cron`.
+  const settings = Object.entries(schedule).filter(([, value]) => typeof value !== 'object');
+  const id = `${kind} ${Math.floor(time / CRON_RESOLUTION_MS)} ${settings.join()}`;
+  const found = searchResults.get(id) ?? SEARCHES[kind](schedule, time);
   searchResults.set(id, found);
   return found;
 }
 
-function nextAfterIn(schedule: CronTime): NextAfter {
-  // Times derived from `upcoming` keep the job's time zone or UTC offset.
-  const upcoming = schedule.sendAt();
-  return (time) => schedule.getNextDateFrom(upcoming.plus(time - upcoming.toMillis())).toMillis();
+/** Returns an instant in the time zone or at the UTC offset of `zoned`. */
+function at(zoned: ZonedTime, time: number): ZonedTime {
+  return zoned.plus(time - zoned.toMillis());
 }
 
+function nextAfterIn(schedule: CronTime): NextAfter {
+  const zoned = schedule.sendAt();
+  const utc = zoned.toUTC();
+  const local = {
+    hasFixedHours: Object.keys(schedule.hour).length < 24,
+    after: (time: number) => schedule.getNextDateFrom(at(utc, time)).toMillis(),
+    offsetAt: (time: number) => at(zoned, time).offset * MINUTE_MS,
+    // The timer fires then, and `cron` chooses differently in the north and in the south.
+    substituteAt: (change: number) => Math.max(change, schedule.getNextDateFrom(at(zoned, change - 1)).toMillis()),
+  };
+  return (time) => tickAfter(local, time);
+}
+
+/** `cron` only searches forward, so this steps back until it passes a scheduled time, and then bisects. */
 function searchBackwards(nextAfter: NextAfter, now: number): number {
-  // `cron` only searches forward, so this steps back until it passes a scheduled time.
   let lookBack = CRON_RESOLUTION_MS;
   while (nextAfter(now - lookBack) > now) lookBack *= 2;
   let last = nextAfter(now - lookBack);
-  for (let next = nextAfter(last); last < next && next <= now; next = nextAfter(last)) last = next;
-  return last;
-}
-
-function searchForwards(nextAfter: NextAfter, time: number): number {
-  // In the hour that repeats when the clocks go back, `cron` can return a time that has passed.
-  for (let ahead = 0; ; ahead = 2 * ahead || CRON_RESOLUTION_MS) {
-    const next = nextAfter(time + ahead);
-    if (next > time) return next;
+  for (let end = now, next = nextAfter(last); next <= now; next = nextAfter(last)) {
+    const middle = Math.floor((next + end) / 2);
+    const later = nextAfter(middle);
+    [last, end] = later <= now ? [later, end] : [next, middle];
   }
-}
-
-/**
- * Returns the next scheduled time of a running job, in ms since the epoch, if it is known. `job.nextDate()` would throw
- * for a single date that has just passed.
- */
-export function nextCronTime(job: Pick<CronJobLike, 'cronTime'>): number | undefined {
-  const schedule = scheduleOf(job);
-  return (typeof schedule?.source === 'string' ? schedule.sendAt() : schedule?.source)?.toMillis();
+  return last;
 }
 
 function scheduleOf({ cronTime }: Pick<CronJobLike, 'cronTime'>): CronTime | undefined {

@@ -1,4 +1,4 @@
-import { cronTimeAfter, previousCronTime, type CronJobLike } from './cron-internals.js';
+import { cronTimeAfter, isExtraFiring, previousCronTime, type CronJobLike } from './cron-internals.js';
 
 /** One scheduled run of a job. */
 export interface Tick {
@@ -35,9 +35,10 @@ export function startupTick(now: number): Tick {
   return { id: 'startup', time: now, window: 0 };
 }
 
-/** Returns the tick of a cron job that fired at `firedAt`. */
-export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick {
-  return tickAt(previousCronTime(job, firedAt.getTime()));
+/** Returns the tick of a cron job that fired at `firedAt`, or `undefined` if it should not have fired. */
+export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick | undefined {
+  const time = previousCronTime(job, firedAt.getTime());
+  return isExtraFiring(job, firedAt.getTime(), time) ? undefined : tickAt(time);
 }
 
 export function cronTimetable(job: Pick<CronJobLike, 'cronTime'>): Timetable {

@@ -2,7 +2,12 @@ import type { Process } from '../../model/process.js';
 
 const NEVER_MS = 1e9;
 
-const zonedTime = (time: number) => ({ toMillis: () => time, plus: (ms: number) => zonedTime(time + ms) });
+const zonedTime = (time: number) => ({
+  offset: 0,
+  toMillis: () => time,
+  toUTC: () => zonedTime(time),
+  plus: (ms: number) => zonedTime(time + ms),
+});
 
 /** The part of a `CronJob` that `runJob()` reads, on the clock of one process. */
 export class FakeCronJob {
@@ -15,6 +20,7 @@ export class FakeCronJob {
   ) {
     this.cronTime = {
       source: ticks.join(),
+      hour: {},
       sendAt: () => zonedTime(this.#after(process.wallClock())),
       getNextDateFrom: (start: { toMillis(): number }) => zonedTime(this.#after(start.toMillis())),
     };
