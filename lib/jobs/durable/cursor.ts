@@ -1,10 +1,12 @@
-// The stored progress of a durable job. It is the label of a long lease, so it needs no table or method of its own.
+// The stored progress of a durable job.
 import { canonicalKey, CLAIM_PREFIX } from '../../core/keys/index.js';
-import { parseJson } from '../../utils/parse-json.js';
+import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
 
 const STATES = ['new', 'running', 'retrying', 'succeeded', 'failed'] as const;
 const CURSOR_SUFFIX = ':cursor';
-const FORMAT = 1;
+
+/** How long a cursor outlasts its next tick, after which its job counts as removed. */
+const RETENTION_MS = 365 * 24 * 3_600_000;
 
 /** All times are in ms since the epoch. */
 export interface Cursor {
@@ -45,16 +47,19 @@ export function runKey(jobKey: string): string {
   return `${jobKey}:durable-run`;
 }
 
-/** The instance comes last, because MySQL keeps only 255 characters. */
 export function encodeCursor({ instance, ...cursor }: Cursor): string {
-  return `${JSON.stringify({ v: FORMAT, ...cursor })} ${instance}`;
+  return encodeLabel(cursor, instance);
 }
 
-/** Returns `undefined` for a format that is not known. */
-export function decodeCursor(label = ''): Cursor | undefined {
-  const [, json = '', instance = ''] = /^(\{.*?\}) ?(.*)$/s.exec(label) ?? [];
-  const { v, ...cursor } = Object(parseJson(json)) as Cursor & { readonly v: unknown };
-  return v === FORMAT && STATES.includes(cursor.state) ? { ...cursor, instance } : undefined;
+export function decodeCursor(label?: string): Cursor | undefined {
+  const found = decodeLabel<Cursor>(label);
+  return found && STATES.includes(found.fields.state) ? { ...found.fields, instance: found.text } : undefined;
+}
+
+const ttlOf = ({ next }: Cursor, now: number): number => Math.ceil(Math.max(0, (next ?? now) - now)) + RETENTION_MS;
+
+export function cursorOf(jobKey: string): Place<Cursor> {
+  return { key: cursorKey(jobKey), encode: encodeCursor, decode: decodeCursor, ttl: ttlOf };
 }
 
 /** Whether the cursor's tick may run again, so that no later one can start. */

@@ -9,8 +9,8 @@ import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import { durableClaim, inspectClaim, type Claimant } from './durable-claims.js';
 import type { DurableProgress } from './durable-progress.js';
 import { DurableSteps } from './durable-steps.js';
+import type { JobStore, Version } from './job-store.js';
 import { nextStep, type Step } from './next-step.js';
-import type { CursorVersion, StoredCursor } from './stored-cursor.js';
 
 /** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
 const POLL_BACKOFF = { initial: 50, max: 2_000 };
@@ -43,7 +43,7 @@ export class DurableCall<T> {
       progress.isStopping || progress.context.wallClock() >= deadlineOf(tick, progress.job.onOneInstance);
     if (givesUp()) return;
     try {
-      const { cursor } = await this.#read(progress.storedUntil(givesUp), tick.time - 1);
+      const { value: cursor } = await this.#read(progress.storedUntil(givesUp), tick.time - 1);
       if (isUnfinished(cursor) && cursor.tick < tick.time)
         progress.emit('jobDelayed', { scheduledAt: tick.time, behind: cursor.tick, holder: cursor.instance });
       this.#claimant = await durableClaim(progress.context, progress.backend, progress.job, tick, givesUp);
@@ -76,11 +76,11 @@ export class DurableCall<T> {
     let hadTurnFor: string | undefined;
     for (let polls = 0; !progress.isStopping;) {
       const found = await this.#read(progress.stored);
-      const { cursor } = found;
+      const cursor = found.value;
       const step = await this.#nextStep(cursor);
       if (step.action === 'end') return;
       if (step.action === 'pass') {
-        if ((await progress.stored.replace(found, step.cursor)) === undefined) continue;
+        if ((await progress.stored.replace(progress.place, found, step.cursor)) === undefined) continue;
         progress.reportExpired(cursor, progress.horizon);
         return;
       }
@@ -101,9 +101,9 @@ export class DurableCall<T> {
     }
   }
 
-  async #read(stored: StoredCursor, since?: number): Promise<CursorVersion> {
+  async #read(stored: JobStore, since?: number): Promise<Version<Cursor>> {
     const found = await this.progress.read(stored, since);
-    this.#runner = this.#runnerBy(found.cursor);
+    this.#runner = this.#runnerBy(found.value);
     return found;
   }
 

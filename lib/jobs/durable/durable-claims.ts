@@ -8,8 +8,8 @@ import type { HeadStart } from '../claims/head-start.js';
 import type { JobContext } from '../claims/job-run.js';
 import type { ClaimedJob, DurableJob } from '../claims/job-settings.js';
 import type { Tick } from '../timetable/tick.js';
-import { cursorKey, isUnfinished } from './cursor.js';
-import { StoredCursor } from './stored-cursor.js';
+import { cursorKey, cursorOf, isUnfinished } from './cursor.js';
+import { JobStore } from './job-store.js';
 
 export interface Claimant {
   readonly isDurable: boolean;
@@ -32,7 +32,7 @@ export async function durableClaim(
     : { isDurable: claim.marks.isDurable, holder: claim.holder };
   const { catchUp } = job.durable;
   if (!claimant.isDurable && catchUp !== undefined)
-    await new StoredCursor(context, backend, job.key, givesUp).persist(() =>
+    await new JobStore(context, backend, job.key, givesUp).persist(() =>
       keepClaim(context, backend, job, tick, catchUp),
     );
   return claimant;
@@ -55,12 +55,12 @@ export async function recordPlainRun(
 ): Promise<void> {
   const givesUp = (): boolean =>
     context.runtime.engine.shutdown.announced.aborted || context.wallClock() >= deadlineOf(tick, job.onOneInstance);
-  const stored = new StoredCursor(context, backend, job.key, givesUp);
-  const found = await stored.read();
+  const stored = new JobStore(context, backend, job.key, givesUp);
+  const found = await stored.read(cursorOf(job.key));
   if (found === undefined) return;
-  const { next = found.cursor.tick, catchUp = 0 } = found.cursor;
+  const { next = found.value.tick, catchUp = 0 } = found.value;
   const isObsolete = next + catchUp + claimTtl(tick, job.onOneInstance, tick.time) < tick.time;
-  if (isObsolete && !isUnfinished(found.cursor)) await backend.store.abandon(cursorKey(job.key), found.owner);
+  if (isObsolete && !isUnfinished(found.value)) await backend.store.abandon(cursorKey(job.key), found.owner);
   else if (catchUp > 0) await stored.persist(() => keepClaim(context, backend, job, tick, catchUp));
 }
 

@@ -5,9 +5,10 @@ import type { HeadStart } from '../claims/head-start.js';
 import { subjectOf, type JobContext, type ScheduledRun } from '../claims/job-run.js';
 import type { DurableJob } from '../claims/job-settings.js';
 import type { Tick, Timetable } from '../timetable/tick.js';
-import { isBehind, isUnfinished, type Cursor } from './cursor.js';
+import { cursorOf, isBehind, isUnfinished, type Cursor } from './cursor.js';
+import { JobStore, type Version } from './job-store.js';
 import { oldestOf, ticksAfter } from './next-step.js';
-import { StoredCursor, type CursorVersion } from './stored-cursor.js';
+import type { Place } from './stored-format.js';
 
 export interface DurableContext extends JobContext {
   readonly headStart: HeadStart;
@@ -32,8 +33,9 @@ export interface DurableRequest<T> {
 /** The progress of a durable job as one request sees it: the cursor, read against the request's schedule and clock. */
 export class DurableProgress<T> {
   readonly job: DurableJob;
+  readonly place: Place<Cursor>;
   /** Repeats its requests until a shutdown begins. */
-  readonly stored: StoredCursor;
+  readonly stored: JobStore;
   /** Later ticks have requests of their own. */
   readonly horizon: number;
 
@@ -43,6 +45,7 @@ export class DurableProgress<T> {
     readonly request: DurableRequest<T>,
   ) {
     this.job = request.job;
+    this.place = cursorOf(this.job.key);
     this.stored = this.storedUntil(() => this.isStopping);
     this.horizon = request.tick?.time ?? context.wallClock();
   }
@@ -53,26 +56,26 @@ export class DurableProgress<T> {
    *
    * @param since the time after which ticks count, if one has just fired. A start-up may have chosen a later one
    */
-  async read(stored: StoredCursor, since?: number): Promise<CursorVersion> {
+  async read(stored: JobStore, since?: number): Promise<Version<Cursor>> {
     const { name, key, onOneInstance } = this.job;
     const { lastFinished, wallClock } = this.context;
     const id = durableId(this.backend, this.job);
-    let found = await stored.read();
+    let found = await stored.read(this.place);
     for (;;) {
       if (found === undefined) lastFinished.delete(id);
       const known = lastFinished.get(id);
       let repair: Cursor;
-      if (found === undefined || (found.cursor.state === 'new' && found.cursor.tick > (since ?? Infinity))) {
+      if (found === undefined || (found.value.state === 'new' && found.value.tick > (since ?? Infinity))) {
         const tick = since ?? wallClock();
-        repair = { tick, attempt: 0, state: 'new', instance: '', ...ticksAfter(tick, found?.cursor, this.request) };
-      } else if (known !== undefined && isBehind(found.cursor, known)) repair = known;
+        repair = { tick, attempt: 0, state: 'new', instance: '', ...ticksAfter(tick, found?.value, this.request) };
+      } else if (known !== undefined && isBehind(found.value, known)) repair = known;
       else break;
-      found = (await stored.replace(found, repair)) ?? (await stored.read());
+      found = (await stored.replace(this.place, found, repair)) ?? (await stored.read(this.place));
     }
-    const { tick, state } = found.cursor;
+    const { tick, state } = found.value;
     if (state === 'new') return found;
     if (tick <= Math.max(this.horizon, wallClock()) + onOneInstance.maxClockSkew + onOneInstance.maxDelay) {
-      if (!isUnfinished(found.cursor)) lastFinished.set(id, found.cursor);
+      if (!isUnfinished(found.value)) lastFinished.set(id, found.value);
       return found;
     }
     throw optionError(
@@ -86,8 +89,8 @@ export class DurableProgress<T> {
   async refresh(): Promise<void> {
     const stored = this.storedUntil(() => true);
     const found = await this.read(stored);
-    if (this.context.headStart.state() === 'listening' && !found.cursor.onServer && !isUnfinished(found.cursor))
-      await stored.replace(found, { ...found.cursor, onServer: true });
+    if (this.context.headStart.state() === 'listening' && !found.value.onServer && !isUnfinished(found.value))
+      await stored.replace(this.place, found, { ...found.value, onServer: true });
   }
 
   /** Reports that the cursor has moved past ticks that were too old, up to the time `until`. */
@@ -115,8 +118,8 @@ export class DurableProgress<T> {
     return oldestOf({ ...this.request, now: this.context.wallClock() });
   }
 
-  storedUntil(givesUp: () => boolean): StoredCursor {
-    return new StoredCursor(this.context, this.backend, this.job.key, givesUp);
+  storedUntil(givesUp: () => boolean): JobStore {
+    return new JobStore(this.context, this.backend, this.job.key, givesUp);
   }
 
   emit<E extends 'jobDelayed' | 'jobFailed' | 'jobSkipped'>(

@@ -4,8 +4,8 @@ import { onAbort } from '../../utils/cancellation.js';
 import { lockOptions, reportRun, subjectOf } from '../claims/job-run.js';
 import { isUnfinished, runKey, type Cursor } from './cursor.js';
 import type { DurableProgress } from './durable-progress.js';
+import type { Version } from './job-store.js';
 import { afterFailure } from './next-step.js';
-import type { CursorVersion } from './stored-cursor.js';
 
 /**
  * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has
@@ -22,7 +22,7 @@ export class DurableSteps<T> {
   ) {}
 
   /** Takes the job's lock, and runs the tick or deals with its crashed run. Returns `false` without the lock. */
-  take(found: CursorVersion, next: Cursor): Promise<boolean> {
+  take(found: Version<Cursor>, next: Cursor): Promise<boolean> {
     const { progress } = this;
     const { key, withoutOverlapping } = progress.job;
     const keys = withoutOverlapping === undefined ? runKey(key) : [key, runKey(key)];
@@ -36,7 +36,7 @@ export class DurableSteps<T> {
       const step = async (lock: Lock): Promise<true> => {
         // A run that hangs must not keep this instance from the next one.
         if (withoutOverlapping?.maxHold !== undefined) onAbort(lock.signal, () => resolve(true));
-        await (found.cursor.state === 'running' ? this.#recover(found) : this.#attempt(found, next, lock));
+        await (found.value.state === 'running' ? this.#recover(found) : this.#attempt(found, next, lock));
         return true;
       };
       progress.context.runtime.withLock(keys, options, step).then(resolve, reject);
@@ -47,31 +47,31 @@ export class DurableSteps<T> {
   }
 
   /** Records the failure of a run whose lock has ended before it. */
-  async #recover(found: CursorVersion): Promise<void> {
+  async #recover(found: Version<Cursor>): Promise<void> {
     const { progress } = this;
-    const { tick, attempt, instance } = found.cursor;
-    if ((await progress.stored.read())?.owner !== found.owner) return;
-    const failed = this.#afterFailure(found.cursor);
+    const { tick, attempt, instance } = found.value;
+    if ((await progress.stored.read(progress.place))?.owner !== found.owner) return;
+    const failed = this.#afterFailure(found.value);
     const error = new LockLostError(runKey(progress.job.key), `${instance} did not finish its run`);
     // Before the write, whose reply may never come. No other instance reports the failure once it is recorded.
     progress.emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: isUnfinished(failed) });
-    await progress.stored.replace(found, failed);
+    await progress.stored.replace(progress.place, found, failed);
   }
 
-  async #attempt(found: CursorVersion, next: Cursor, lock: Lock): Promise<void> {
+  async #attempt(found: Version<Cursor>, next: Cursor, lock: Lock): Promise<void> {
     const { progress } = this;
     const { runtime, headStart } = progress.context;
-    const { cursor } = found;
+    const cursor = found.value;
     // A shutdown waits for these writes: without them, another instance would take the run for a crashed one.
     const stored = progress.storedUntil(this.isInterrupted);
     const { tick } = next;
     const instance = runtime.engine.label;
     const onServer = headStart.state() === 'listening' || undefined;
     const running: Cursor = { ...next, instance, onServer };
-    const started = await stored.replace(found, running);
+    const started = await stored.replace(progress.place, found, running);
     if (started === undefined) return;
     if (!lock.held || progress.isStopping) {
-      await stored.replace(started, cursor);
+      await stored.replace(progress.place, started, cursor);
       return;
     }
     if (!isUnfinished(cursor)) progress.reportExpired(cursor, tick - 1);
@@ -88,14 +88,18 @@ export class DurableSteps<T> {
     const hasFailed = 'error' in outcome;
     if (tick === progress.request.tick?.time) this.outcome = hasFailed && willRetry ? { result: undefined } : outcome;
     if (hasFailed) {
-      await stored.replace(started, this.#afterFailure(running));
+      await stored.replace(progress.place, started, this.#afterFailure(running));
       return;
     }
 
     // Another instance may have taken this run for a crashed one, but a known success ends all retries.
     const succeeded: Cursor = { ...running, state: 'succeeded', lastSuccess: tick };
-    for (let last: CursorVersion | undefined = started; last && last.cursor.tick <= tick; last = await stored.read())
-      if ((await stored.replace(last, succeeded)) !== undefined) return;
+    for (
+      let last: Version<Cursor> | undefined = started;
+      last && last.value.tick <= tick;
+      last = await stored.read(progress.place)
+    )
+      if ((await stored.replace(progress.place, last, succeeded)) !== undefined) return;
   }
 
   #afterFailure(cursor: Cursor): Cursor {

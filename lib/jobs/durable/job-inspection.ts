@@ -5,7 +5,7 @@ import type { JobSettings } from '../claims/job-settings.js';
 import { tickAt, type Timetable } from '../timetable/tick.js';
 import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from './cursor.js';
 import { inspectClaim, type Claimant } from './durable-claims.js';
-import { StoredCursor } from './stored-cursor.js';
+import { JobStore } from './job-store.js';
 
 /** Each tick costs a search of the cron schedule, and a request for its claim. */
 const MAX_COUNTED_TICKS = 100;
@@ -102,7 +102,7 @@ function ticksBetween(timetable: Timetable, from: number, to: number): number[] 
 }
 
 function claimantOf(runtime: LockRuntime, { key, backend }: KnownJob, time: number): Promise<Claimant | undefined> {
-  return new StoredCursor({ runtime, wallClock: runtime.wallClock }, backend, key, () => true).persist(() =>
+  return new JobStore({ runtime, wallClock: runtime.wallClock }, backend, key, () => true).persist(() =>
     inspectClaim(backend, key, tickAt(time)),
   );
 }

@@ -6,53 +6,45 @@ import { isRetryable, LockShutdownError, LockStoreError, LockUnavailableError } 
 import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
 import type { JobContext } from '../claims/job-run.js';
-import { cursorKey, decodeCursor, encodeCursor, type Cursor } from './cursor.js';
+import type { Place } from './stored-format.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
-/** How long a cursor outlasts its next tick, after which its job counts as removed. */
-const RETENTION_MS = 365 * 24 * 3_600_000;
-
-/** A cursor as it was read or written. */
-export interface CursorVersion {
-  readonly cursor: Cursor;
+/** A value as it was read or written. */
+export interface Version<T> {
+  readonly value: T;
   /** The owner token of its lease, which each write compares and replaces. */
   readonly owner: string;
 }
 
 /**
- * Reads the cursor of one job with `inspect()`, and replaces it with `transfer()`, so every write is a
- * compare-and-swap. A request that fails is repeated, and a cursor is never abandoned as a lock would be, because that
+ * Reads the values of one job with `inspect()`, and replaces them with `transfer()`, so every write is a
+ * compare-and-swap. A request that fails is repeated, and a value is never abandoned as a lock would be, because that
  * would delete the job's progress.
  */
-export class StoredCursor {
-  readonly #key: string;
-
+export class JobStore {
   /** @param givesUp returns whether to stop repeating a request */
   constructor(
     private readonly context: JobContext,
     private readonly backend: Backend,
-    private readonly jobKey: string,
+    readonly jobKey: string,
     private readonly givesUp: () => boolean,
-  ) {
-    this.#key = cursorKey(jobKey);
-  }
+  ) {}
 
-  read(): Promise<CursorVersion | undefined> {
-    return this.persist(() => this.#read());
+  read<T>(place: Place<T>): Promise<Version<T> | undefined> {
+    return this.persist(() => this.#read(place));
   }
 
   /**
-   * @param from the version to replace, or `undefined` to create the cursor
+   * @param from the version to replace, or `undefined` to create the value
    * @returns the new version, or `undefined` if another has replaced `from`
    */
-  replace(from: CursorVersion | undefined, cursor: Cursor): Promise<CursorVersion | undefined> {
+  replace<T>(place: Place<T>, from: Version<T> | undefined, value: T): Promise<Version<T> | undefined> {
     const { store } = this.backend;
-    const now = this.context.wallClock();
-    const ttl = Math.ceil(Math.max(0, (cursor.next ?? now) - now)) + RETENTION_MS;
+    const ttl = place.ttl(value, this.context.wallClock());
     const sent = new Set<string>();
-    const write = async (current: string | undefined): Promise<CursorVersion | undefined> => {
-      const lease = { key: this.#key, owner: ownerToken(), label: encodeCursor(cursor), ttl };
+    const write = async (current: string | undefined): Promise<Version<T> | undefined> => {
+      const lease = { key: place.key, owner: ownerToken(), label: place.encode(value), ttl };
       sent.add(lease.owner);
       const { signal } = new AbortController();
       const request = { ...lease, signal, mode: EXCLUSIVE, wait: false, onStatus: () => undefined };
@@ -60,17 +52,17 @@ export class StoredCursor {
         current === undefined
           ? checkAcquired(store, request, await store.acquire(request)).acquired
           : (await checkedTransfer(store, { ...lease, from: current })) !== undefined;
-      return isWritten ? { cursor, owner: lease.owner } : undefined;
+      return isWritten ? { value, owner: lease.owner } : undefined;
     };
     return this.persist(async () => {
       const first = sent.size === 0 ? await write(from?.owner) : undefined;
       if (first !== undefined) return first;
       // Even a refusal can follow a success, if the client has sent the request twice. A write that has arrived is
       // repeated too, because only a reply shows that replicas have it.
-      const owner = (await this.#read())?.owner;
+      const owner = (await this.#read(place))?.owner;
       if (owner !== from?.owner && !sent.has(owner ?? '')) return undefined;
       const repeated = await write(owner);
-      if (repeated === undefined) throw new Error('it refused to replace a cursor that had not changed');
+      if (repeated === undefined) throw new Error('it refused to replace a value that had not changed');
       return repeated;
     });
   }
@@ -101,11 +93,11 @@ export class StoredCursor {
     throw new LockShutdownError(key);
   }
 
-  async #read(): Promise<CursorVersion | undefined> {
-    const found = await checkedInspect(this.backend.store, this.#key);
+  async #read<T>(place: Place<T>): Promise<Version<T> | undefined> {
+    const found = await checkedInspect(this.backend.store, place.key);
     if (found === undefined) return undefined;
-    const cursor = decodeCursor(found.label);
-    if (cursor !== undefined && found.owner !== undefined) return { cursor, owner: found.owner };
+    const value = place.decode(found.label);
+    if (value !== undefined && found.owner !== undefined) return { value, owner: found.owner };
     throw new LockStoreError('it has a format that this release does not know. Deploy the release that wrote it', {
       retryable: false,
     });

@@ -1,0 +1,25 @@
+// What a durable job stores is the label of a long lease, so it needs no table or method of its own.
+import { parseJson } from '../../utils/parse-json.js';
+
+const VERSION = 1;
+
+/** One value in the store. */
+export interface Place<T> {
+  readonly key: string;
+  encode(value: T): string;
+  /** Returns `undefined` for a format that is not known. */
+  decode(label?: string): T | undefined;
+  /** Returns how long the store keeps the value, in ms. */
+  ttl(value: T, now: number): number;
+}
+
+/** The text comes last, because MySQL keeps only 255 characters. No field may contain a brace. */
+export function encodeLabel(fields: object, text: string): string {
+  return `${JSON.stringify({ v: VERSION, ...fields })} ${text}`;
+}
+
+export function decodeLabel<Fields>(label = ''): { readonly fields: Fields; readonly text: string } | undefined {
+  const [, json = '', text = ''] = /^(\{.*?\}) ?(.*)$/s.exec(label) ?? [];
+  const { v, ...fields } = Object(parseJson(json)) as { readonly v: unknown };
+  return v === VERSION ? { fields: fields as Fields, text } : undefined;
+}
