@@ -36,6 +36,8 @@ export type { ListOptions, LockHolder, LockInspection } from './core/runtime/ins
 export type { ResumeOptions } from './core/runtime/lock-runtime.js';
 
 // Jobs and leaders
+export { DispatchJobs } from './jobs/nest/dispatch-jobs.decorator.js';
+export type { FailedTick, JobStatus } from './jobs/job-operations.js';
 export { OnOneInstance, WithoutOverlapping } from './jobs/nest/job.decorator.js';
 export type { OnOneInstanceOptions, RunJobOptions, WithoutOverlappingOptions } from './jobs/job-options.js';
 export type { CurrentTick } from './jobs/claims/job-run.js';

@@ -1,11 +1,14 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import type { Backend } from './core/engine/backend/backend.js';
 import { optionError } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { JobRunner } from './jobs/job-runner.js';
+import { isDispatcher } from './jobs/nest/dispatch-jobs.decorator.js';
 import { Job } from './jobs/nest/job.js';
 import { refusePlainLocks } from './jobs/nest/plain-locks.js';
 import { isScheduled } from './jobs/nest/schedule-internals.js';
+import { checkDurability } from './jobs/store-support.js';
 import { decoratedClasses, type DecoratedClass } from './nest/discovery/decorated-classes.js';
 import { requireSharedStores } from './nest/discovery/shared-stores.js';
 import { electionCallSite } from './nest/leaders/leader-election.decorator.js';
@@ -22,6 +25,7 @@ import { LockRuntimeRef } from './nest/runtime-ref.js';
 @Injectable()
 export class LockExplorer implements OnModuleInit, StartupParticipant {
   private initialTypes: ReadonlySet<unknown> = new Set();
+  private readonly durableStores = new Set<Backend>();
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -44,9 +48,10 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
    */
   @RunOnce()
   onModuleInit(): Promise<void> {
-    return this.shutdown.closeOnFailure(() => {
+    return this.shutdown.closeOnFailure(async () => {
       requireSharedStores(this.discovery, LockRuntimeRef, 'a key can have two holders');
       for (const decorated of decoratedClasses(this.discovery, this.scanner)) this.check(decorated);
+      for (const backend of this.durableStores) if (backend.isOpen) await checkDurability(this.runtime.engine, backend);
     });
   }
 
@@ -58,8 +63,10 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
     for (const decorated of decoratedClasses(this.discovery, this.scanner)) {
       if (this.initialTypes.has(decorated.type)) continue;
       this.check(decorated);
+      const { prototype } = decorated.type;
       const late = decorated.methods.find(
-        ({ name, method }) => Job.allOf(decorated.type.prototype, name).length > 0 && isScheduled(method),
+        ({ name, method }) =>
+          (Job.allOf(prototype, name).length > 0 || isDispatcher(prototype, name)) && isScheduled(method),
       );
       if (late === undefined) continue;
       throw optionError(
@@ -80,7 +87,8 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
       const jobs = Job.allOf(type.prototype, name);
       for (const job of jobs) {
         refuseContractHandler(type.prototype, name, method, `The job ${job.name}`);
-        JobRunner.of(this.runtime).check(job);
+        const backend = JobRunner.of(this.runtime).check(job);
+        if (job.durable !== undefined && this.runtime.defaults.enabled) this.durableStores.add(backend);
       }
       const locks = locksOf(method).map((lock) => {
         refuseGrpcStream(method, lock.callSite);
@@ -88,7 +96,7 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
         this.runtime.backendFor(resolved, lock.callSite);
         return { ...lock, resolved };
       });
-      if (jobs.length === 0 && isScheduled(method))
+      if (jobs.length === 0 && isScheduled(method) && !isDispatcher(type.prototype, name))
         refusePlainLocks(`${type.name}.${name}`, locks, this.runtime.engine.label);
     }
   }

@@ -15,7 +15,8 @@ import { Campaign, type CampaignOptions } from './core/runtime/campaign.js';
 import { inspect, list, readListOptions, type ListOptions, type LockInspection } from './core/runtime/inspection.js';
 import { resume, type LockRuntime, type ResumeOptions } from './core/runtime/lock-runtime.js';
 import { currentTick, type CurrentTick } from './jobs/claims/job-run.js';
-import { readJobCall, type RunJobOptions } from './jobs/job-options.js';
+import { listJobs, OperatedJob, type JobStatus } from './jobs/job-operations.js';
+import { readScheduledAt, type RunJobOptions } from './jobs/job-options.js';
 import { JobRunner } from './jobs/job-runner.js';
 import { admitLock } from './nest/admit-lock.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
@@ -133,18 +134,61 @@ export class LockService {
    * run time. In a `CronJob` that you create yourself, catch its errors: not every version of `cron` handles them.
    *
    * With `catchUp` or `retries`, `body` also runs for earlier ticks and for retries, which {@link currentTick} tells
-   * apart. The call then ends when its tick has succeeded or has no retry left, or when a shutdown begins.
+   * apart. The call then ends when its tick has succeeded or has no retry left, at a pause or a shutdown, or when a later
+   * call takes over a tick that still waits. While the job is paused or has failed ticks, the process keeps the latest
+   * `body`, and calls it after {@link resumeJob} or {@link rerunJob}.
    *
-   * @returns the result of `body`, or `undefined` if this instance skipped the tick
+   * @returns the result of `body`, or `undefined` if this call skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
    * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
-   * @throws LockKeyError, LockOptionsError for invalid input
+   * @throws LockKeyError, LockOptionsError for invalid input, such as a tick that is more than `maxClockSkew` ahead
    */
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
-    const { job, ...due } = readJobCall(key, given);
-    const jobs = JobRunner.of(this.runtime);
-    return jobs.runTick(job, due, (scheduled) => jobs.run(job, scheduled, refusingStreams(run, 'runJob()')));
+    return JobRunner.of(this.runtime).runJob(key, given, refusingStreams(run, 'runJob()'));
+  }
+
+  /**
+   * Returns whether a durable job is paused, and its failed ticks. Like the next three methods, it works in any process,
+   * and finds the job in whichever store has it.
+   *
+   * @throws LockOptionsError if no durable job has the key
+   * @throws LockUnavailableError if the store fails or does not reply
+   */
+  async inspectJob(key: string, options?: { readonly store?: string }): Promise<JobStatus> {
+    return (await OperatedJob.find(this.runtime, key, options, 'inspectJob()')).status();
+  }
+
+  /**
+   * Asks for one more run of a failed tick, and does not wait for it. An instance that has the job starts it within
+   * seconds, or after the job's current run or pause. A success removes the tick from the list. A failure is not retried.
+   *
+   * @throws LockOptionsError if {@link inspectJob} does not list the tick
+   */
+  async rerunJob(key: string, scheduledAt: number | Date, options?: { readonly store?: string }): Promise<void> {
+    const tick = readScheduledAt(scheduledAt, 'rerunJob()');
+    await (await OperatedJob.find(this.runtime, key, options, 'rerunJob()')).rerun(tick, 'rerunJob()');
+  }
+
+  /**
+   * Keeps all instances from starting the ticks, retries and reruns of a durable job, also after a deploy. A run that
+   * has started goes on, and so do direct calls of the method.
+   */
+  async pauseJob(key: string, options?: { readonly store?: string }): Promise<void> {
+    await (await OperatedJob.find(this.runtime, key, options, 'pauseJob()')).pause();
+  }
+
+  /** Ends a pause. The ticks that it has missed run as far as the job's `catchUp` reaches. */
+  async resumeJob(key: string, options?: { readonly store?: string }): Promise<void> {
+    await (await OperatedJob.find(this.runtime, key, options, 'resumeJob()')).resume();
+  }
+
+  /**
+   * Lists the durable jobs that are paused or have failed ticks, at most `limit` of them (default 100). It costs as much
+   * as {@link list}. Without `store`, it looks in all stores.
+   */
+  async listJobs(options: ListOptions = {}): Promise<JobStatus[]> {
+    return listJobs(this.runtime, readListOptions(options, 'listJobs()'));
   }
 
   /** Returns the tick for which the current async call chain runs a job, or `undefined` outside a scheduled run. */

@@ -1,9 +1,18 @@
+import { detailOf } from '../core/errors/index.js';
 import { checkKey, checkText, declaredName, NameTemplate } from '../core/keys/index.js';
-import { optionError, readOptions, rules, type Duration, type RulesFor, type Values } from '../core/options/index.js';
+import {
+  optionError,
+  readOptions,
+  rules,
+  type Duration,
+  type Rule,
+  type RulesFor,
+  type Values,
+} from '../core/options/index.js';
 import { section } from '../utils/pages.js';
-import type { JobSettings } from './claims/job-settings.js';
+import type { DurableSettings, JobSettings } from './claims/job-settings.js';
 import type { CronJobLike } from './timetable/cron-internals.js';
-import { cronTick, cronTimetable, tickAt, type Tick, type Timetable } from './timetable/tick.js';
+import { cronTick, cronTimetable, tickAt, type Due } from './timetable/tick.js';
 
 /** Options common to both job decorators. On a method that has both, they can be set on either one. */
 export interface JobOptions {
@@ -46,23 +55,30 @@ export interface OnOneInstanceOptions extends JobOptions {
    * How old a tick that no instance has run may be, and still run. Such ticks run one at a time, oldest first, as soon
    * as an instance is up. At least 1 s. Default: a missed tick does not run.
    *
-   * Ticks count from when an instance first has the option, including those that pass while the job is stopped or
-   * `disabled`. To drop the ticks of such a pause, give the job a new key.
+   * Ticks count from when an instance first has the option, including those that pass while the job is paused, stopped
+   * or `disabled`.
    *
    * A rolling deploy can add or remove this option and `retries`: no tick runs twice, and one that an old instance runs
-   * is not retried. The exception is a tick that 0.1.0 runs while no newer instance is up, as after a rollback, which
-   * is run again. To rule that out, upgrade first, and add `catchUp` in a later deploy.
+   * is not retried.
    */
   readonly catchUp?: Duration;
+  /** Whether only the latest runs of several ticks that wait, as for a report. It needs `catchUp`. Default: `false`. */
+  readonly coalesce?: boolean;
   /**
    * How many more times a tick runs, on any instance, if it throws or its process dies. Work that the failed run has
    * done is then done again, so make it idempotent by `currentTick().scheduledAt`. Default: 0.
    *
-   * A tick whose success has reached the store never runs again, unless the store loses that write.
+   * A tick whose success has reached the store never runs again, unless the store loses that write. With
+   * `catchUp`, a retry that has been due for longer than that is dropped.
    */
   readonly retries?: number;
-  /** The time between a failure and its retry. Default: `'10s'`. */
-  readonly retryDelay?: Duration;
+  /**
+   * The time between a failure and its retry. Default: `'10s'`.
+   *
+   * A function receives the attempt that has failed, from 1, and its error, which after a crash is a `LockLostError`.
+   * It returns the time, or `false` to end the retries early.
+   */
+  readonly retryDelay?: Duration | ((attempt: number, error: unknown) => Duration | false);
 }
 
 /** Options for `@WithoutOverlapping()`. */
@@ -77,18 +93,15 @@ export interface WithoutOverlappingOptions extends JobOptions {
 export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<WithoutOverlappingOptions, 'key'> {
   /**
    * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
-   * current time. `catchUp` needs the `CronJob`. With `catchUp` or `retries`, that need not have fired yet: the call
-   * then runs what earlier ticks have left.
+   * current time. Default: the tick of the `@DispatchJobs()` method that makes the call.
    *
-   * The tick is the latest scheduled time of the `CronJob`, so a loop over many keys must end before it fires again.
-   * `cron` blocks the event loop for some milliseconds whenever a `CronJob` fires, so let thousands of keys with one
-   * schedule share one job. The option `cronJobs: false` of `ScheduleModule` does not stop a `CronJob` that you create.
+   * `catchUp` needs a schedule, which a `Date` does not have. With `catchUp` or `retries`, a `CronJob` need not have
+   * fired yet: the call then runs what earlier ticks have left. Give it a `timeZone`, which cannot be checked here.
    *
-   * A missed tick, and a retry that a shutdown has left, wait for the next call with that key. Make the same call once
-   * the application is ready too, as after `app.listen()`. The call does not wait for the start-up, because a hook may
-   * be awaiting it.
+   * The tick of a `CronJob` is its latest scheduled time, so a loop over many keys must end before it fires again.
+   * `cron` blocks the event loop for some milliseconds whenever one fires, so let thousands of keys share it.
    */
-  readonly tick: CronJobLike | Date;
+  readonly tick?: CronJobLike | Date;
   /**
    * Whether to skip the tick while an earlier run is in progress. Required for `ttl` and `maxHold`. Default: `false`.
    */
@@ -98,12 +111,17 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
 }
 
 export const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
+type RetryDelay = Extract<OnOneInstanceOptions['retryDelay'], (...args: never[]) => unknown>;
+const readDelay = rules.duration({ min: 0 });
+const readRetryDelay: Rule<number | RetryDelay> = (value, name, callSite) =>
+  typeof value === 'function' ? (value as RetryDelay) : readDelay(value, name, callSite);
 export const CLAIM_RULES = {
   maxClockSkew: rules.durationOr('1m', 0),
   maxDelay: rules.durationOr('1m', 1_000),
   catchUp: rules.optional(rules.duration({ min: 1_000 })),
+  coalesce: rules.withDefault(false, rules.bool),
   retries: rules.optional(rules.limit),
-  retryDelay: rules.optional(rules.duration({ min: 0 })),
+  retryDelay: rules.optional(readRetryDelay),
 };
 const DEFAULT_RETRY_DELAY_MS = 10_000;
 export const LOCK_RULES = {
@@ -116,8 +134,10 @@ const RUN_JOB_RULES = {
   ...CLAIM_RULES,
   ttl: LOCK_DURATION,
   maxHold: LOCK_DURATION,
-  tick: rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
-    rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
+  tick: rules.optional(
+    rules.check<Date | CronJobLike>('a CronJob, or the scheduled time as a valid Date', (each) =>
+      rules.hasMethod(each, 'getTime') ? !Number.isNaN(Number(each)) : rules.hasMethod(each, 'lastDate'),
+    ),
   ),
   store: JOB_RULES.store,
   withoutOverlapping: rules.withDefault(false, rules.bool),
@@ -129,10 +149,7 @@ const RUN_JOB_RULES = {
  *
  * @throws LockKeyError, LockOptionsError for invalid input
  */
-export function readJobCall(
-  givenKey: string,
-  given: unknown,
-): { job: JobSettings; tick: Tick | undefined; timetable?: Timetable } {
+export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: RunJobOptions['tick'] } {
   const callSite = 'runJob()';
   const key = checkKey(givenKey, callSite);
   const options = readOptions({ callSite, example: '{ tick: cronJob }', isCall: true }, RUN_JOB_RULES, given);
@@ -146,21 +163,56 @@ export function readJobCall(
   const withoutOverlapping = options.withoutOverlapping ? options : undefined;
   const durable = durableOf(options, callSite);
   const job = { name: callSite, key, store, template, onOneInstance: options, durable, withoutOverlapping };
-  if ('getTime' in tick) {
-    if (options.catchUp === undefined) return { job, tick: tickAt(tick.getTime()) };
-    throw optionError(callSite, 'catchUp needs the schedule, to find the missed ticks. Pass the CronJob as the tick');
-  }
-  const firedAt = tick.lastDate();
-  if (!firedAt && durable === undefined)
-    throw optionError(callSite, 'tick is a CronJob that has not fired yet. Call runJob() from its callback');
-  return { job, tick: firedAt ? cronTick(tick, firedAt) : undefined, timetable: cronTimetable(tick) };
+  if (options.catchUp === undefined || tick === undefined || !('getTime' in tick)) return { job, tick };
+  throw optionError(
+    callSite,
+    'catchUp needs the schedule, to find the missed ticks. Pass the CronJob as the tick, or use @DispatchJobs()',
+  );
 }
 
-export function durableOf(options: Values<typeof CLAIM_RULES>, callSite: string): JobSettings['durable'] {
-  const { catchUp, retries = 0, retryDelay = DEFAULT_RETRY_DELAY_MS } = options;
+/** @throws LockOptionsError if the option gives a plain job no tick */
+export function dueOf(job: JobSettings, tick: CronJobLike | Date): Due {
+  if ('getTime' in tick) return { tick: tickAt(tick.getTime()) };
+  const firedAt = tick.lastDate();
+  if (!firedAt && job.durable === undefined)
+    throw optionError(job.name, 'tick is a CronJob that has not fired yet. Call runJob() from its callback');
+  return { tick: firedAt ? cronTick(tick, firedAt) : undefined, timetable: cronTimetable(tick) };
+}
+
+const readTime = rules.check<Date | number>(
+  'a valid Date, or milliseconds since the epoch',
+  (value) =>
+    (typeof value === 'number' || rules.hasMethod(value, 'getTime')) && !Number.isNaN(+new Date(Number(value))),
+);
+
+export function readScheduledAt(value: unknown, callSite: string): number {
+  return Number(readTime(value, 'scheduledAt', callSite));
+}
+
+export function durableOf(options: Values<typeof CLAIM_RULES>, callSite: string): DurableSettings | undefined {
+  const { catchUp, coalesce, retries = 0, retryDelay: delay = DEFAULT_RETRY_DELAY_MS } = options;
   if (options.retryDelay !== undefined && options.retries === undefined)
     throw optionError(callSite, 'retryDelay is set, but a failed run is not repeated without retries. Set retries too');
-  return catchUp === undefined && retries === 0 ? undefined : { catchUp, retries, retryDelay };
+  if (coalesce && catchUp === undefined)
+    throw optionError(callSite, 'coalesce is set, but a missed tick does not run without catchUp. Set catchUp too');
+  if (catchUp === undefined && retries === 0) return undefined;
+  return typeof delay === 'number'
+    ? { catchUp, coalesce, retries, retryDelay: () => delay, maxRetryDelay: delay }
+    : { catchUp, coalesce, retries, retryDelay: checkedDelay(delay, callSite), maxRetryDelay: Infinity };
+}
+
+/** A fault in the function must not cost a tick its retries. */
+function checkedDelay(delayOf: RetryDelay, callSite: string): DurableSettings['retryDelay'] {
+  return (attempt, error, report) => {
+    try {
+      const delay = delayOf(attempt, error);
+      return delay !== false && readDelay(delay, 'retryDelay', callSite);
+    } catch (cause) {
+      const problem = 'the function retryDelay must return a duration or false, so this retry follows in 10 s';
+      report(optionError(callSite, `${problem} (${detailOf(cause)})`, cause));
+      return DEFAULT_RETRY_DELAY_MS;
+    }
+  };
 }
 
 function checkJobKey(value: unknown, name: string, callSite: string): string {
@@ -171,7 +223,7 @@ function checkJobKey(value: unknown, name: string, callSite: string): string {
   throw optionError(
     callSite,
     `the key is "${key}", but a job's key can have only <this.…> placeholders. Call LockService.runJob() for all values at once instead, ` +
-      'with the scheduled time as its tick, and with withoutOverlapping: true in place of @WithoutOverlapping(). ' +
+      'from a method with @DispatchJobs(), and with withoutOverlapping: true in place of @WithoutOverlapping(). ' +
       `See ${section('Jobs named at run time', 'reference/jobs.md')}`,
   );
 }

@@ -1,53 +1,42 @@
 import type { Backend } from '../core/engine/backend/backend.js';
 import type { LockEvents, LockEventSubject } from '../core/engine/reporting/lock-events.js';
-import type { ContendedInfo } from '../core/options/index.js';
+import { optionError, type ContendedInfo } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
-import { sleep } from '../utils/clock.js';
-import { ForgetfulMap } from '../utils/forgetful-map.js';
+import { AsyncContext } from '../utils/async-context.js';
 import { deadlineOf } from './claims/claim.js';
 import { HeadStart } from './claims/head-start.js';
-import {
-  currentTick,
-  lockOptions,
-  MAX_REMEMBERED_JOBS,
-  reportRun,
-  subjectOf,
-  type ScheduledRun,
-} from './claims/job-run.js';
+import { currentTick, describeJob, lockOptions, reportRun, subjectOf, type ScheduledRun } from './claims/job-run.js';
 import { isClaimed, isDurable, type JobSettings } from './claims/job-settings.js';
-import type { Cursor } from './durable/cursor.js';
-import { DurableCall } from './durable/durable-call.js';
+import { ControlWatch } from './durable/control-watch.js';
 import { recordPlainRun } from './durable/durable-claims.js';
-import { durableId, DurableProgress, type DurableContext, type DurableRequest } from './durable/durable-progress.js';
-import { keepsCursors, requireJobSupport } from './store-support.js';
-import type { Tick, Timetable } from './timetable/tick.js';
+import { DurableJobs } from './durable/durable-jobs.js';
+import { dueOf, readJobCall } from './job-options.js';
+import { checkDurability, keepsCursors, requireJobSupport } from './store-support.js';
+import type { Due, Tick, Timetable } from './timetable/tick.js';
 
 /** A property of the runtime, so that the ESM and CommonJS builds find the same runner. */
 const RUNNER = Symbol.for('nestjs-distributed-lock:job-runner');
 
-const WATCH_INTERVAL_MS = 60_000;
-
 type Skip = Pick<LockEvents['jobSkipped'], 'reason' | 'holder'>;
 
-/** What is due. Without a tick, a durable job runs what earlier ticks have left, and a plain job nothing. */
-export interface Due {
-  readonly tick: Tick | undefined;
-  readonly timetable?: Timetable | undefined;
-}
+/** Set in the scheduler's call of a `@DispatchJobs()` method. */
+export const dispatched = new AsyncContext<Due>();
+/** Set under `fireTick()`. */
+export const firedInTest = new AsyncContext<Tick>();
 
 /** Runs the jobs of one application: claims the tick, takes the lock against overlap, and reports the outcome. */
-export class JobRunner implements DurableContext {
+export class JobRunner {
   readonly headStart: HeadStart;
-  readonly lastFinished = new ForgetfulMap<string, Cursor>(MAX_REMEMBERED_JOBS);
+  readonly durable: DurableJobs;
   readonly #runsWithoutLock = new Set<LockEventSubject>();
-  /** The last call of each durable job that has one in progress. */
-  readonly #durableCalls = new Map<string, Promise<unknown>>();
 
-  constructor(
+  private constructor(
     readonly runtime: LockRuntime,
     readonly wallClock: () => number,
+    controlWatch = new ControlWatch(runtime.engine),
   ) {
     this.headStart = new HeadStart(runtime.engine, wallClock);
+    this.durable = new DurableJobs(runtime, wallClock, this.headStart, controlWatch);
   }
 
   static of(runtime: LockRuntime & { [RUNNER]?: JobRunner }): JobRunner {
@@ -75,21 +64,28 @@ export class JobRunner implements DurableContext {
    */
   async runTick<T>(
     job: JobSettings,
-    { tick, timetable }: Due,
+    { tick, timetable, since }: Due,
     body: (run: ScheduledRun) => T | Promise<T>,
   ): Promise<T | undefined> {
     const { engine, defaults } = this.runtime;
     const backend = this.check(job);
     const call = (run: ScheduledRun) =>
       currentTick.run({ scheduledAt: run.time, attempt: run.attempt ?? 1 }, () => body(run));
-    if (isDurable(job) && defaults.enabled) return this.#runDurably(backend, { job, tick, timetable, call });
+    if (isDurable(job) && defaults.enabled) {
+      // The start-up cannot see the jobs of `runJob()`, nor a store that opens later. Refusing now would lose the tick.
+      void checkDurability(engine, backend)?.catch((error: unknown) => engine.events.onError?.(error, 'job'));
+      // A timer that is not running now may have a single date, or be started later.
+      const isStopped = timetable?.isRunning() ? () => !timetable.isRunning() : () => false;
+      const horizon = tick?.time ?? this.wallClock();
+      return this.durable.run(backend, { job, tick, timetable, since, horizon, isStopped, call });
+    }
     if (tick === undefined) return undefined;
     // A run that starts during the shutdown can outlast its providers, and its claim or lock would keep healthy
     // instances from running the tick.
     const isStopping = engine.shutdown.announced.aborted && !engine.isNested;
     // No other instance runs a tick that this one has claimed, so shutdown must not interrupt between the claim and the
     // run.
-    return engine.tasks.run(describe(job), async (isInterrupted) => {
+    return engine.tasks.run(describeJob(job), async (isInterrupted) => {
       const skip: Skip | undefined = isStopping
         ? { reason: 'shutdown' }
         : await this.#claim(backend, job, { tick, timetable }, isInterrupted);
@@ -98,6 +94,37 @@ export class JobRunner implements DurableContext {
       engine.events.emit('jobSkipped', { ...subjectOf(job, backend), scheduledAt: tick.time, ...skip });
       return undefined;
     });
+  }
+
+  /** Runs a tick as if it were due now, without the delay of retries, and without catching up. */
+  fire<T>(job: JobSettings, tick: Tick, body: (run: ScheduledRun) => T | Promise<T>): Promise<T | undefined> {
+    const runner = new JobRunner(this.runtime, () => tick.time, this.durable.controlWatch);
+    const { durable: given } = job;
+    const durable = given && { ...given, catchUp: undefined, coalesce: false, maxRetryDelay: 0 };
+    return runner.runTick({ ...job, durable }, { tick }, body);
+  }
+
+  /** @throws LockKeyError, LockOptionsError synchronously, for invalid input */
+  runJob<T>(key: string, options: unknown, body: () => T | Promise<T>): Promise<T | undefined> {
+    const { job, tick: given } = readJobCall(key, options);
+    const run = (scheduled: ScheduledRun) => this.run(job, scheduled, body);
+    const fired = firedInTest.get();
+    const due =
+      given === undefined ? dispatched.get() : fired && 'lastDate' in given ? { tick: fired } : dueOf(job, given);
+    if (due === undefined) {
+      throw optionError(
+        job.name,
+        'tick is missing. Pass the CronJob or the scheduled time, unless the scheduler makes the call through a method with @DispatchJobs()',
+      );
+    }
+    if (fired && due.tick) return this.fire(job, due.tick, run);
+    const ahead = (due.tick?.time ?? -Infinity) - this.wallClock();
+    if (ahead <= (job.onOneInstance?.maxClockSkew ?? Infinity)) return this.runTick(job, due, run);
+    throw optionError(
+      job.name,
+      `the tick of the job "${job.key}" is ${Math.ceil(ahead / 1_000)} s in the future, which is more than maxClockSkew. ` +
+        'runJob() does not wait, so call it when the tick is due. In a test, use fireTick()',
+    );
   }
 
   /**
@@ -123,7 +150,7 @@ export class JobRunner implements DurableContext {
     const start = (): Promise<T> => reportRun(engine, about, body);
     if (job.withoutOverlapping === undefined) {
       this.#runsWithoutLock.add(about);
-      return engine.tasks.run(describe(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
+      return engine.tasks.run(describeJob(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
     }
     const onContended = ({ holder }: ContendedInfo): void =>
       engine.events.emit('jobSkipped', { ...about, reason: 'overlap', holder });
@@ -132,20 +159,11 @@ export class JobRunner implements DurableContext {
     return runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
   }
 
-  /**
-   * Reads the cursor of a durable job now and then, and once more at the shutdown. If the store has lost it, that
-   * creates it again before the next tick, which could otherwise be missed without a trace. Never rejects.
-   */
-  async watch(job: JobSettings, timetable: Timetable | undefined): Promise<void> {
-    const { engine, defaults } = this.runtime;
-    if (!isDurable(job) || !defaults.enabled) return;
-    const request = { job, tick: undefined, timetable, call: () => undefined };
-    while (!engine.shutdown.announced.aborted) {
-      await sleep(engine.clock, WATCH_INTERVAL_MS, { keepAlive: false, until: engine.shutdown.announced });
-      const refresh = () => new DurableProgress(this, this.check(job), request).refresh();
-      // The next tick reports a failure.
-      await engine.tasks.run(describe(job), refresh).catch(() => undefined);
-    }
+  /** See {@link DurableJobs.keepCursor}. */
+  keepCursor(job: JobSettings, timetable: Timetable | undefined, atOnce: boolean): void {
+    if (!isDurable(job) || !this.runtime.defaults.enabled) return;
+    const request = { job, tick: undefined, timetable, horizon: 0, isStopped: () => false, call: () => undefined };
+    void this.durable.keepCursor(this.check(job), request, atOnce);
   }
 
   /**
@@ -156,21 +174,6 @@ export class JobRunner implements DurableContext {
     const keys = new Set([...this.#runsWithoutLock].map(({ key }) => key));
     this.#runsWithoutLock.clear();
     return keys;
-  }
-
-  /** The calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. */
-  #runDurably<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
-    const id = durableId(backend, request.job);
-    return this.runtime.engine.tasks.run(describe(request.job), (isInterrupted) => {
-      const call = new DurableCall(new DurableProgress(this, backend, request), isInterrupted);
-      const earlier = this.#durableCalls.get(id);
-      const result = Promise.all([call.announce(), earlier]).then(() => call.finish());
-      const ended = Promise.allSettled([result, earlier]).then(() => {
-        if (this.#durableCalls.get(id) === ended) this.#durableCalls.delete(id);
-      });
-      this.#durableCalls.set(id, ended);
-      return result;
-    });
   }
 
   /** Returns the reason to skip the tick, if there is one. */
@@ -195,8 +198,4 @@ export class JobRunner implements DurableContext {
     if (timetable && keepsCursors(backend.store)) recordPlainRun(this, backend, job, tick).catch(() => undefined);
     return undefined;
   }
-}
-
-function describe({ key }: JobSettings): string {
-  return `the job "${key}"`;
 }

@@ -1,4 +1,7 @@
 import type { LockStore } from '../core/contract/index.js';
+import type { Backend } from '../core/engine/backend/backend.js';
+import type { LockEngine } from '../core/engine/lock-engine.js';
+import { isLockError } from '../core/errors/index.js';
 import { optionError, type ResolvedLockOptions } from '../core/options/index.js';
 import { BEFORE_CHANGING_STORE } from '../utils/pages.js';
 import type { JobSettings } from './claims/job-settings.js';
@@ -31,4 +34,26 @@ export function requireJobSupport(
       `can run that tick again. To accept that, pass allowDataLoss: true to ${store.name}Store(). Otherwise ${firstStep}` +
       `set the job's store to one with leases, such as redisStore() or postgresStore(). ${BEFORE_CHANGING_STORE}`,
   );
+}
+
+const checkedStores = new WeakSet<Backend>();
+
+/**
+ * Asks the server whether a crash would lose the progress of durable jobs. Returns `undefined` if it has been asked. If
+ * it does not reply, the next call asks again.
+ *
+ * @throws LockOptionsError if it would, unless that is accepted
+ */
+export function checkDurability({ events }: LockEngine, backend: Backend): Promise<void> | undefined {
+  if (checkedStores.has(backend)) return undefined;
+  checkedStores.add(backend);
+  const check = async (): Promise<void> => {
+    if (!backend.isOpen) await backend.open();
+    for (const warning of (await backend.store.checkDurability?.()) ?? [])
+      events.emit('storeWarning', { store: backend.name, warning });
+  };
+  return check().catch((error: unknown) => {
+    if (backend.isOpen && isLockError(error, 'LOCK_OPTIONS')) throw error;
+    checkedStores.delete(backend);
+  });
 }

@@ -90,12 +90,14 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
       claimed: `${holder} has claimed this tick`,
       shutdown: 'the application is shutting down. Its ticks run only if another instance is up',
       overlap: `a run is still in progress on ${holder}. If runs can hang, see ${section('Preventing overlap', 'guides/jobs.md')}`,
+      coalesced: `a later tick runs in place of those since ${timeOf(scheduledAt)}`,
+      paused: 'it is paused until resumeJob(), or its timer was stopped',
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
       expired: `its ticks that are older than catchUp will not run, starting with that of ${timeOf(scheduledAt)}`,
     }[reason];
     const line = `Skipped the job "${key}": ${explanation}.`;
     const job = template ?? key;
-    if (reason === 'claimed') {
+    if (reason === 'claimed' || reason === 'coalesced') {
       write('debug', line);
     } else if (reason === 'shutdown') {
       write(skippedAtShutdown.has(job) ? 'debug' : 'warn', line);
@@ -121,7 +123,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   logListenerErrors(events, logger, 'lock');
 }
 
-/** Logs the errors of event listeners and of the tracer, which no caller receives. */
+/** Logs the errors of event listeners, of the tracer and of a job's background work, which no caller receives. */
 export function logListenerErrors<Events>(
   events: EventHub<Events>,
   logger: LoggerService,
@@ -129,6 +131,7 @@ export function logListenerErrors<Events>(
 ): void {
   const fail = throttledLog((line) => void logger.error(printable(line)));
   events.onError = (error, event) => {
+    if (event === 'job') return fail(event, () => describeCause(error));
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the ${kind} event "${event}"`;
     fail(what, () => `${what} failed: ${describeCause(error)}`);
   };

@@ -6,6 +6,7 @@ import {
   IdempotencyRuntime,
   IdempotencyRuntimeRef,
 } from '../idempotency/records/idempotency-runtime.js';
+import { isDispatcher } from '../jobs/nest/dispatch-jobs.decorator.js';
 import { Job } from '../jobs/nest/job.js';
 import { LockService } from '../lock.service.js';
 import { locksOf } from '../nest/lock-metadata.js';
@@ -59,6 +60,7 @@ function hasDecoratedMethod(instance: unknown): boolean {
         typeof value === 'function' &&
         (locksOf(value as object).length > 0 ||
           Job.declaredBy(object as object, name) !== undefined ||
+          isDispatcher(object as object, name) ||
           idempotentMethodIn(object as object, name) !== undefined)
       )
         return true;

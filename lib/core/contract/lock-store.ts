@@ -343,6 +343,13 @@ export interface LockStore {
    */
   readonly isVolatile?: boolean | undefined;
   /**
+   * Checks the settings under which a crash of the server loses leases, if `open()` accepts some. It is called once, if
+   * the store has a durable job. Returns the warnings to log.
+   *
+   * @throws LockOptionsError if the server has such a setting
+   */
+  checkDurability?(): Promise<readonly string[]>;
+  /**
    * Whether a holder in another process hears of a forced release at once, through {@link onEviction}. Otherwise it
    * does at its next renewal, or when the engine inspects a key for which calls wait in the holder's process.
    */

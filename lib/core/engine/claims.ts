@@ -81,14 +81,15 @@ export class Claims {
   /**
    * Changes the marks of a claim, if it exists and the store can transfer it. Its winner no longer releases it then.
    *
-   * @param ttl the least time for which it lasts from now on, in ms
+   * @param ttl the least time for which it lasts from now on, in ms. Only the end of an extension shortens it
    */
   async mark({ store }: Backend, key: string, change: Partial<ClaimMarks>, ttl: number): Promise<void> {
     for (let refused: string | undefined; ;) {
       const { owner: from, label = '', remaining = 0 } = (await checkedInspect(store, key)) ?? {};
       if (from === undefined || from === refused || withMarks(change, from) === from) return;
       const owner = withMarks(change, from);
-      if (await checkedTransfer(store, { key, from, owner, label, ttl: Math.ceil(Math.max(ttl, remaining)) })) return;
+      const kept = change.isExtended === false ? 0 : remaining;
+      if (await checkedTransfer(store, { key, from, owner, label, ttl: Math.ceil(Math.max(ttl, kept)) })) return;
       refused = from;
     }
   }

@@ -60,8 +60,11 @@ const RULES = {
   store: rules.optional(rules.storeName),
 } satisfies RulesFor<ListOptions>;
 
-export function readListOptions(options: ListOptions): ListRequest & { readonly store?: string | undefined } {
-  return readOptions({ callSite: 'list()', example: "{ prefix: 'order:' }" }, RULES, options);
+export function readListOptions(
+  options: ListOptions,
+  callSite = 'list()',
+): ListRequest & { readonly store?: string | undefined } {
+  return readOptions({ callSite, example: "{ prefix: 'order:' }" }, RULES, options);
 }
 
 export async function inspect(engine: LockEngine, backend: Backend, key: string): Promise<LockInspection | undefined> {

@@ -42,7 +42,7 @@ export class HeadStart {
   async give(backend: Backend, job: ClaimedJob, tick?: Tick): Promise<'none' | 'given' | 'left'> {
     const { clock, shutdown } = this.engine;
     const state = this.state();
-    if (!this.#isStandby(backend)) return 'none';
+    if (!this.isStandby(backend)) return 'none';
     const rank = state === 'started' && this.#ranLastTick.get(job.key) ? 'ranLastTick' : state;
     const headStart = Math.min(HEAD_START_MS[rank], job.onOneInstance.maxDelay / 2);
     const now = this.wallClock();
@@ -63,7 +63,7 @@ export class HeadStart {
    * migration script, which would exit during the run. The limit of half of `catchUp` keeps new ticks from expiring.
    */
   timeLeftToServers(backend: Backend, { onOneInstance, durable }: DurableJob): number {
-    if (this.state() !== 'started' || !this.#isStandby(backend)) return 0;
+    if (this.state() !== 'started' || !this.isStandby(backend)) return 0;
     const duration = Math.min(onOneInstance.maxDelay, (durable.catchUp ?? Infinity) / 2);
     return Math.max(0, this.#createdAt + duration - this.engine.clock.now());
   }
@@ -78,7 +78,7 @@ export class HeadStart {
     const { claims } = this.engine;
     const key = claimKey(job.key, tick);
     const ttl = claimTtl(tick, job.onOneInstance, this.wallClock());
-    const marks = { isDurable: job.durable !== undefined, isStandby: tick.window > 0 && this.#isStandby(backend) };
+    const marks = { isDurable: job.durable !== undefined, isStandby: tick.window > 0 && this.isStandby(backend) };
     const claim = await claims.claim(backend, { ...limits, key, template: job.template, ttl, marks });
     // If this fails, the next period makes up for it.
     if (!claim.won && claim.marks.isStandby && !marks.isStandby)
@@ -90,7 +90,7 @@ export class HeadStart {
     this.#ranLastTick.set(key, hasRun && this.state() === 'started');
   }
 
-  #isStandby({ store }: Backend): boolean {
+  isStandby({ store }: Backend): boolean {
     return this.state() !== 'listening' && !['thread', 'process'].includes(store.guarantees.reach);
   }
 

@@ -41,7 +41,7 @@ export async function reportRun<T>(
   { events, clock }: LockEngine,
   about: LockEvents['jobStarted'],
   body: () => T | Promise<T>,
-  willRetry = false,
+  willRetry: (error: unknown) => boolean = () => false,
 ): Promise<T> {
   const startedAt = clock.now();
   events.emit('jobStarted', about);
@@ -50,9 +50,13 @@ export async function reportRun<T>(
     events.emit('jobFinished', { ...about, duration: clock.now() - startedAt });
     return result;
   } catch (error) {
-    events.emit('jobFailed', { ...about, error, willRetry });
+    events.emit('jobFailed', { ...about, error, willRetry: willRetry(error) });
     throw error;
   }
+}
+
+export function describeJob({ key }: JobSettings): string {
+  return `the job "${key}"`;
 }
 
 export function subjectOf({ key, template }: JobSettings, backend: Backend): LockEventSubject {

@@ -9,11 +9,21 @@ export interface JobSettings {
   readonly store: string | undefined;
   readonly template: string | undefined;
   readonly onOneInstance: ClaimLimits | undefined;
-  /** Set if the job has `catchUp` or `retries`. In ms. */
-  readonly durable:
-    { readonly catchUp: number | undefined; readonly retries: number; readonly retryDelay: number } | undefined;
+  /** Set if the job has `catchUp` or `retries`. */
+  readonly durable: DurableSettings | undefined;
   /** With the units that were given, because the lock reads them again. */
   readonly withoutOverlapping: { readonly ttl?: Duration; readonly maxHold?: Duration } | undefined;
+}
+
+/** Durations are in ms. */
+export interface DurableSettings {
+  readonly catchUp: number | undefined;
+  readonly coalesce: boolean;
+  readonly retries: number;
+  /** Returns `false` to end the retries. It passes a fault of the application's function to `report`. */
+  readonly retryDelay: (attempt: number, error: unknown, report: (problem: unknown) => void) => number | false;
+  /** Caps the wait for a retry that another clock or an earlier deploy has scheduled. */
+  readonly maxRetryDelay: number;
 }
 
 export type ClaimedJob = JobSettings & { readonly onOneInstance: object };

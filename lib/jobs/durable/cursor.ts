@@ -10,14 +10,15 @@ const RETENTION_MS = 365 * 24 * 3_600_000;
 
 /** All times are in ms since the epoch. */
 export interface Cursor {
-  /** The latest tick that has started. No earlier one runs again. While `new`, the time from which ticks count. */
+  /** The latest tick that has started or expired. No earlier one runs again. While `new`, when ticks begin. */
   readonly tick: number;
-  /** The number of runs of `tick` that have started. */
+  /** The number of runs of `tick` that have started. A tick that has expired without one is `failed`. */
   readonly attempt: number;
   /** `running` also remains after a crash, which only the job's lock reveals. `failed`: no retry is left. */
   readonly state: (typeof STATES)[number];
   /** The instance that has started the latest run. */
   readonly instance: string;
+  /** When the retry is due. While `running`, when the run was last known to be alive, if a retry could expire. */
   readonly retryAt?: number | undefined;
   /**
    * The oldest tick that has yet to start, if the schedule is known. Were it derived from `tick`, a changed schedule

@@ -1,155 +1,181 @@
 import { checkedInspect } from '../../core/engine/backend/reply-validation.js';
+import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
 import { isLockError } from '../../core/errors/index.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
-import { deadlineOf } from '../claims/claim.js';
-import { tickAt, type Tick } from '../timetable/tick.js';
+import type { Tick } from '../timetable/tick.js';
 import { isUnfinished, runKey, type Cursor } from './cursor.js';
-import { durableClaim, inspectClaim, type Claimant } from './durable-claims.js';
-import type { DurableProgress } from './durable-progress.js';
-import { DurableSteps } from './durable-steps.js';
+import type { DurableProgress, DurableRequest } from './durable-progress.js';
+import { DurableSteps, POLL_BACKOFF } from './durable-steps.js';
+import { JobControls } from './job-controls.js';
 import type { JobStore, Version } from './job-store.js';
-import { nextStep, type Step } from './next-step.js';
+import { catchesUp } from './next-step.js';
+import { WaitingTicks } from './waiting-ticks.js';
 
-/** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
-const POLL_BACKOFF = { initial: 50, max: 2_000 };
+/** For so long after a read, a call acts on the cursor and the control without reading them again. */
+const FRESH_MS = 1_000;
 
 /**
  * Sees a durable job through, up to one tick. Every instance does so, and whichever finds a run due and the job's lock
  * free makes that run.
  */
 export class DurableCall<T> {
-  private readonly steps: DurableSteps<T>;
-  /** Who has claimed the call's own tick. */
-  #claimant: Claimant | undefined;
-  /** The instance that has started that tick, as far as the cursor tells. */
-  #runner: string | undefined;
+  readonly #steps: DurableSteps<T>;
+  readonly #ticks: WaitingTicks;
+  /** What {@link announce} has read, if no other call is likely to have changed it. */
+  #announced: Version<Cursor> | undefined;
+  #hasRead = false;
+  /** Why the call's own tick has not run, as far as the cursor and the control tell. */
+  #skip: Pick<LockEvents['jobSkipped'], 'reason' | 'holder'> | undefined;
 
   /** @param isInterrupted returns whether a shutdown has stopped waiting for the call */
   constructor(
     private readonly progress: DurableProgress<T>,
     isInterrupted: () => boolean,
   ) {
-    this.steps = new DurableSteps(progress, isInterrupted);
+    this.#steps = new DurableSteps(progress, isInterrupted);
+    this.#ticks = new WaitingTicks(progress);
   }
 
-  /** Claims the tick at once, because earlier ones may keep the job busy until a plain instance has run it. */
-  async announce(): Promise<void> {
-    const { progress } = this;
-    const { tick } = progress.request;
-    if (tick === undefined) return;
-    const givesUp = (): boolean =>
-      progress.isStopping || progress.context.wallClock() >= deadlineOf(tick, progress.job.onOneInstance);
-    if (givesUp()) return;
-    try {
-      const { value: cursor } = await this.#read(progress.storedUntil(givesUp), tick.time - 1);
-      if (isUnfinished(cursor) && cursor.tick < tick.time)
-        progress.emit('jobDelayed', { scheduledAt: tick.time, behind: cursor.tick, holder: cursor.instance });
-      this.#claimant = await durableClaim(progress.context, progress.backend, progress.job, tick, givesUp);
-    } catch (error) {
-      if (!progress.isStopping && progress.job.durable.catchUp === undefined) throw error;
-    }
+  get request(): DurableRequest<T> {
+    return this.progress.request;
+  }
+
+  takeOver(earlier: DurableCall<unknown>): void {
+    this.#ticks.takeOver(earlier.#ticks);
+    if (earlier.request.tick !== undefined && !earlier.#ticks.isOwnDue) earlier.#reportSkip(earlier.request.tick);
   }
 
   /**
-   * Resolves when no run up to the call's tick is left, or a shutdown leaves the rest to another instance.
+   * Claims the tick at once, because earlier ones may keep the job busy until a plain instance has run it.
    *
+   * @param isFirst whether the process has no other call of the job
+   * @returns `false` if the job is paused
+   */
+  async announce(isFirst: boolean): Promise<boolean> {
+    const { progress } = this;
+    const { tick } = progress.request;
+    const { clock } = progress.context.runtime.engine;
+    const givesUp = (): boolean => progress.isStopping || this.#ticks.isOverdue;
+    if (tick === undefined || givesUp()) return true;
+    try {
+      const [stored, readAt] = [progress.storedUntil(givesUp), clock.now()];
+      const [found, isPaused] = await Promise.all([this.#read(stored), this.#isPaused(stored)]);
+      if (isPaused) {
+        progress.emit('jobSkipped', { scheduledAt: tick.time, reason: 'paused' });
+        return false;
+      }
+      const cursor = found.value;
+      if (isUnfinished(cursor) && cursor.tick < tick.time)
+        progress.emit('jobDelayed', { scheduledAt: tick.time, behind: cursor.tick, holder: cursor.instance });
+      const hasWon = await this.#ticks.claimOwn(tick, cursor, givesUp);
+      if (isFirst && hasWon && clock.now() - readAt < FRESH_MS) this.#announced = found;
+    } catch (error) {
+      if (!progress.isStopping && progress.job.durable.catchUp === undefined) throw error;
+    }
+    return true;
+  }
+
+  /**
+   * Resolves when no run up to the call's tick is left, or a shutdown, a pause or a stop leaves the rest for later.
+   *
+   * @param isFollowed returns whether a later call waits in this process
    * @returns the result of the call's own tick, if that has succeeded here
    * @throws the error of that tick, if its last attempt has failed here
    */
-  async finish(): Promise<T | undefined> {
+  async finish(isFollowed: () => boolean): Promise<T | undefined> {
     const { progress } = this;
     try {
-      await this.#runWhatIsDue();
+      await this.#runWhatIsDue(isFollowed);
     } catch (error) {
-      if (this.steps.outcome === undefined && !(progress.isStopping && isLockError(error))) throw error;
+      if (this.#steps.outcome === undefined && !(progress.isStopping && isLockError(error))) throw error;
     }
-    const outcome = this.steps.outcome;
+    const { outcome } = this.#steps;
     if (progress.request.tick !== undefined && outcome === undefined) this.#reportSkip(progress.request.tick);
     if (outcome !== undefined && 'error' in outcome) throw outcome.error;
     return outcome?.result;
   }
 
-  async #runWhatIsDue(): Promise<void> {
+  async #runWhatIsDue(isFollowed: () => boolean): Promise<void> {
     const { progress } = this;
-    let hadTurnFor: string | undefined;
-    for (let polls = 0; !progress.isStopping;) {
-      const found = await this.#read(progress.stored);
-      const cursor = found.value;
-      const step = await this.#nextStep(cursor);
-      if (step.action === 'end') return;
-      if (step.action === 'pass') {
-        if ((await progress.stored.replace(progress.place, found, step.cursor)) === undefined) continue;
-        progress.reportExpired(cursor, progress.horizon);
+    const { stored, job, request } = progress;
+    let [hadTurnFor, hasLead] = ['', false];
+    for (let polls = 0, known = this.#announced; !progress.isHalted;) {
+      const found = known ?? (await this.#read(stored));
+      const [cursor, isKnown] = [found.value, known !== undefined];
+      known = undefined;
+      const step = await this.#ticks.nextStep(cursor);
+      if (step.action === 'pass' && !(await stored.replace(progress.place, found, step.cursor))) continue;
+      if (step.action === 'end' || step.action === 'pass') {
+        // Shows the watch the failures that were listed during the call. The next call makes up for an error.
+        if (!isKnown) await this.#isPaused(progress.storedUntil(() => true)).catch(() => undefined);
         return;
       }
+      if (job.durable.coalesce && !isUnfinished(cursor) && isFollowed())
+        return void (this.#skip = { reason: 'coalesced' });
+
       const due = step.cursor.tick;
-      const timeLeft = this.#timeLeftToServers(cursor, due);
+      const hasJustFired = due === request.tick?.time && !isUnfinished(cursor);
+      const timeLeft = this.#timeLeftToServers(cursor, hasJustFired);
       if (timeLeft > 0) {
         await this.#sleep(Math.min(backoff(polls++, POLL_BACKOFF), timeLeft));
         continue;
       }
-      const isBusy = cursor.state === 'running' && (await this.#isLocked());
-      if (!isBusy && hadTurnFor !== found.owner) {
+      const isBusy = step.action === 'recover' && (await this.#isLocked());
+      // An instance that has got the previous tick of a backlog has already let the others go first.
+      if (!isBusy && hadTurnFor !== found.owner && (!hasLead || hasJustFired || isUnfinished(cursor))) {
         [hadTurnFor, polls] = [found.owner, 0];
-        if (await this.#awaitTurn(cursor, due)) continue;
+        if (await this.#awaitTurn(cursor, hasJustFired)) continue;
       }
-      if (isBusy || !(await this.steps.take(found, step.cursor))) await this.#sleep(backoff(polls++, POLL_BACKOFF));
+      if (!isBusy && found !== this.#announced && (await this.#isPaused(stored)))
+        return void (this.#skip ??= { reason: 'paused' });
+      hasLead = !isBusy && (await this.#steps.take(found, step));
+      if (!hasLead) {
+        if (hasJustFired) this.#ticks.keepOwnIfLate();
+        await this.#sleep(backoff(polls++, POLL_BACKOFF));
+        continue;
+      }
+      known = this.#steps.succeeded;
+      if (step.action === 'start' && this.#steps.hasRun) await this.#ticks.onStarted(cursor, due);
       // SQLite replies without a turn of the event loop, so a backlog could keep requests and renewals from running.
-      else if (due < progress.horizon) await this.#sleep(0);
+      if (due < request.horizon) await this.#sleep(0);
     }
   }
 
-  async #read(stored: JobStore, since?: number): Promise<Version<Cursor>> {
-    const found = await this.progress.read(stored, since);
-    this.#runner = this.#runnerBy(found.value);
+  async #read(stored: JobStore): Promise<Version<Cursor>> {
+    const { progress } = this;
+    const { tick: own, since = own && own.time - 1 } = progress.request;
+    const found = await progress.read(stored, this.#hasRead ? undefined : since);
+    this.#hasRead = true;
+    const { tick, state, attempt, instance: holder } = found.value;
+    if (own === undefined || tick < own.time) this.#skip = undefined;
+    else if (tick === own.time && state !== 'new') this.#skip = attempt > 0 ? { reason: 'claimed', holder } : undefined;
+    else if (state !== 'new' && attempt > 0 && this.#ticks.isOwnKnownToAll)
+      this.#skip ??= { reason: 'claimed', holder };
     return found;
   }
 
-  /** Passes over the ticks that have no durable claim. */
-  async #nextStep(cursor: Cursor): Promise<Step> {
-    const { progress } = this;
-    const { context, backend, job, horizon } = progress;
-    const { tick: own, timetable } = progress.request;
-    for (let searched = -Infinity; ;) {
-      const step = nextStep(cursor, { job, timetable, now: context.wallClock(), horizon, own: own?.time, searched });
-      if (step.action !== 'start') return step;
-      const time = step.cursor.tick;
-      const tick = { ...tickAt(time), window: progress.window };
-      const claim = () => durableClaim(context, backend, job, tick, () => progress.isStopping);
-      let claimant: Claimant | undefined;
-      if (time === own?.time) claimant = this.#claimant ??= await claim();
-      // Without `catchUp`, only a tick that has fired on some instance is due, and that one has a claim.
-      else
-        claimant = await (progress.catchesUp(cursor)
-          ? claim()
-          : progress.stored.persist(() => inspectClaim(backend, job.key, tick)));
-      // The request may have outlasted the tick, and with it the claim of a plain instance.
-      if (claimant?.isDurable && time >= progress.oldest) return step;
-      searched = time;
-    }
+  async #isPaused(stored: JobStore): Promise<boolean> {
+    const control = await new JobControls(stored).read();
+    this.progress.context.onControl(this.progress, control);
+    return control?.paused !== undefined;
   }
 
   /** Waits for the retry delay and for the instances that are to go first. Returns whether that has taken time. */
-  async #awaitTurn(cursor: Cursor, due: number): Promise<boolean> {
-    const { progress } = this;
-    const delay = Math.min((cursor.retryAt ?? 0) - progress.context.wallClock(), progress.job.durable.retryDelay);
+  async #awaitTurn({ state, retryAt = 0 }: Cursor, hasJustFired: boolean): Promise<boolean> {
+    const { context, backend, job, request } = this.progress;
+    const delay = state === 'retrying' ? Math.min(retryAt - context.wallClock(), job.durable.maxRetryDelay) : 0;
     if (delay > 0) await this.#sleep(delay);
-    const tick = this.#hasJustFired(cursor, due) ? progress.request.tick : undefined;
-    return (await progress.context.headStart.give(progress.backend, progress.job, tick)) !== 'none' || delay > 0;
+    return (
+      (await context.headStart.give(backend, job, hasJustFired ? request.tick : undefined)) !== 'none' || delay > 0
+    );
   }
 
-  #timeLeftToServers(cursor: Cursor, due: number): number {
-    const { progress } = this;
-    const canWait = progress.catchesUp(cursor) || !this.#hasJustFired(cursor, due);
-    return cursor.onServer && canWait
-      ? progress.context.headStart.timeLeftToServers(progress.backend, progress.job)
-      : 0;
-  }
-
-  #hasJustFired(cursor: Cursor, due: number): boolean {
-    return due === this.progress.request.tick?.time && !isUnfinished(cursor);
+  #timeLeftToServers(cursor: Cursor, hasJustFired: boolean): number {
+    const { context, backend, job } = this.progress;
+    const canWait = catchesUp(cursor, { job }) || !hasJustFired;
+    return cursor.onServer && canWait ? context.headStart.timeLeftToServers(backend, job) : 0;
   }
 
   #isLocked(): Promise<boolean> {
@@ -158,30 +184,15 @@ export class DurableCall<T> {
     return progress.stored.persist(async () => (await checkedInspect(progress.backend.store, key)) !== undefined);
   }
 
-  #runnerBy({ tick, state, instance }: Cursor): string | undefined {
-    const { progress } = this;
-    const own = progress.request.tick?.time ?? Infinity;
-    if (tick < own) return undefined;
-    if (state === 'new') return this.#runner;
-    if (tick === own) return instance;
-    // Without `catchUp`, an instance drops a late tick in silence if that has not fired there.
-    const mayBeDropped = progress.job.durable.catchUp === undefined && own < progress.oldest;
-    return this.#runner ?? (mayBeDropped ? undefined : instance);
-  }
-
   #reportSkip({ time: scheduledAt }: Tick): void {
-    const { progress } = this;
-    const holder = this.#runner;
-    const claimant = holder !== undefined ? { holder } : this.#claimant?.isDurable ? undefined : this.#claimant;
-    const catchesUp = progress.job.durable.catchUp !== undefined;
-    if (claimant !== undefined) {
-      progress.context.headStart.record(progress.job, claimant.holder === progress.context.runtime.engine.label);
-      progress.emit('jobSkipped', { scheduledAt, reason: 'claimed', holder: claimant.holder });
-    } else if (!progress.isStopping) {
-      progress.emit('jobSkipped', { scheduledAt, reason: catchesUp ? 'expired' : 'late' });
-    } else if (!catchesUp) {
-      progress.emit('jobSkipped', { scheduledAt, reason: 'shutdown' });
-    }
+    const { context, job, isStopping, isHalted } = this.progress;
+    const { plainClaimant } = this.#ticks;
+    const hasCatchUp = job.durable.catchUp !== undefined;
+    const skip = this.#skip ?? (plainClaimant && { reason: 'claimed' as const, holder: plainClaimant.holder });
+    if (skip?.reason === 'claimed') context.headStart.record(job, skip.holder === context.runtime.engine.label);
+    if (skip === undefined && isStopping && hasCatchUp) return;
+    const reason = isStopping ? 'shutdown' : isHalted ? 'paused' : hasCatchUp ? 'expired' : 'late';
+    this.progress.emit('jobSkipped', { scheduledAt, reason, ...skip });
   }
 
   #sleep(delay: number): Promise<void> {

@@ -13,6 +13,7 @@ import { JobStore } from './job-store.js';
 
 export interface Claimant {
   readonly isDurable: boolean;
+  readonly isExtended: boolean;
   readonly holder: string | undefined;
 }
 
@@ -23,13 +24,13 @@ export async function durableClaim(
   job: DurableJob,
   tick: Tick,
   givesUp: () => boolean,
-): Promise<Claimant> {
+): Promise<Claimant & { readonly hasWon: boolean }> {
   const { engine } = context.runtime;
   const isInterrupted = (): boolean => engine.shutdown.announced.aborted;
   const claim = await context.headStart.claim(backend, job, tick, { isOverdue: givesUp, isInterrupted });
   const claimant = claim.won
-    ? { isDurable: true, holder: engine.label }
-    : { isDurable: claim.marks.isDurable, holder: claim.holder };
+    ? { isDurable: true, isExtended: false, holder: engine.label, hasWon: true }
+    : { ...claim.marks, holder: claim.holder, hasWon: false };
   const { catchUp } = job.durable;
   if (!claimant.isDurable && catchUp !== undefined)
     await new JobStore(context, backend, job.key, givesUp).persist(() =>
@@ -40,7 +41,7 @@ export async function durableClaim(
 
 export async function inspectClaim({ store }: Backend, jobKey: string, tick: Tick): Promise<Claimant | undefined> {
   const claim = await checkedInspect(store, claimKey(jobKey, tick));
-  return claim && { isDurable: marksOf(claim.owner).isDurable, holder: claim.label };
+  return claim && { ...marksOf(claim.owner), holder: claim.label };
 }
 
 /**

@@ -1,10 +1,12 @@
 import type { Backend } from '../../core/engine/backend/backend.js';
 import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
+import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import type { HeadStart } from '../claims/head-start.js';
 import { subjectOf, type JobContext, type ScheduledRun } from '../claims/job-run.js';
 import type { DurableJob } from '../claims/job-settings.js';
 import type { Tick, Timetable } from '../timetable/tick.js';
+import type { Control } from './control.js';
 import { cursorOf, isBehind, isUnfinished, type Cursor } from './cursor.js';
 import { JobStore, type Version } from './job-store.js';
 import { oldestOf, ticksAfter } from './next-step.js';
@@ -14,10 +16,12 @@ export interface DurableContext extends JobContext {
   readonly headStart: HeadStart;
   /** For each {@link durableId}, the last cursor that this process has seen with a finished tick. */
   readonly lastFinished: Map<string, Cursor>;
+  /** Called with each control that a request reads, outside the job's lock. */
+  onControl(progress: DurableProgress<unknown>, control: Control | undefined): void;
 }
 
-export function durableId({ name }: Backend, { key }: DurableJob): string {
-  return JSON.stringify([name, key]);
+export function durableId({ name }: Backend, jobKey: string): string {
+  return JSON.stringify([name, canonicalKey(jobKey)]);
 }
 
 /** What the scheduler, the start-up or `runJob()` asks of a durable job. */
@@ -27,17 +31,22 @@ export interface DurableRequest<T> {
   readonly tick: Tick | undefined;
   /** `undefined` if only the caller knows the schedule. */
   readonly timetable: Timetable | undefined;
+  /** Ticks after this time have requests of their own. */
+  readonly horizon: number;
+  /** The time after which the ticks of a new job count, if that is not now. */
+  readonly since?: number | undefined;
+  /** Returns whether the application has stopped the job's timer since it made the request. */
+  readonly isStopped: () => boolean;
   readonly call: (run: ScheduledRun) => T | Promise<T>;
 }
 
 /** The progress of a durable job as one request sees it: the cursor, read against the request's schedule and clock. */
 export class DurableProgress<T> {
   readonly job: DurableJob;
+  readonly id: string;
   readonly place: Place<Cursor>;
   /** Repeats its requests until a shutdown begins. */
   readonly stored: JobStore;
-  /** Later ticks have requests of their own. */
-  readonly horizon: number;
 
   constructor(
     readonly context: DurableContext,
@@ -45,9 +54,9 @@ export class DurableProgress<T> {
     readonly request: DurableRequest<T>,
   ) {
     this.job = request.job;
+    this.id = durableId(backend, this.job.key);
     this.place = cursorOf(this.job.key);
     this.stored = this.storedUntil(() => this.isStopping);
-    this.horizon = request.tick?.time ?? context.wallClock();
   }
 
   /**
@@ -59,7 +68,7 @@ export class DurableProgress<T> {
   async read(stored: JobStore, since?: number): Promise<Version<Cursor>> {
     const { name, key, onOneInstance } = this.job;
     const { lastFinished, wallClock } = this.context;
-    const id = durableId(this.backend, this.job);
+    const { id } = this;
     let found = await stored.read(this.place);
     for (;;) {
       if (found === undefined) lastFinished.delete(id);
@@ -74,7 +83,7 @@ export class DurableProgress<T> {
     }
     const { tick, state } = found.value;
     if (state === 'new') return found;
-    if (tick <= Math.max(this.horizon, wallClock()) + onOneInstance.maxClockSkew + onOneInstance.maxDelay) {
+    if (tick <= Math.max(this.request.horizon, wallClock()) + onOneInstance.maxClockSkew + onOneInstance.maxDelay) {
       if (!isUnfinished(found.value)) lastFinished.set(id, found.value);
       return found;
     }
@@ -93,29 +102,22 @@ export class DurableProgress<T> {
       await stored.replace(this.place, found, { ...found.value, onServer: true });
   }
 
-  /** Reports that the cursor has moved past ticks that were too old, up to the time `until`. */
-  reportExpired(cursor: Cursor, until: number): void {
-    const { next = Infinity } = cursor;
-    if (this.catchesUp(cursor) && next <= until && next < this.oldest && next !== this.request.tick?.time)
-      this.emit('jobSkipped', { scheduledAt: next, reason: 'expired' });
-  }
-
-  /** Ticks that were missed before an instance had the option are not caught up on. */
-  catchesUp(cursor: Cursor): boolean {
-    return this.job.durable.catchUp !== undefined && cursor.catchUp !== undefined;
-  }
-
   get isStopping(): boolean {
     return this.context.runtime.engine.shutdown.announced.aborted;
+  }
+
+  /** Whether this instance starts no more runs of the job. */
+  get isHalted(): boolean {
+    return this.isStopping || this.request.isStopped();
   }
 
   get window(): number {
     return this.request.timetable?.window ?? 0;
   }
 
-  /** The time of the oldest tick that may still start. */
+  /** The time of the oldest tick that may still be claimed. */
   get oldest(): number {
-    return oldestOf({ ...this.request, now: this.context.wallClock() });
+    return oldestOf({ job: this.job, timetable: this.request.timetable, now: this.context.wallClock() });
   }
 
   storedUntil(givesUp: () => boolean): JobStore {

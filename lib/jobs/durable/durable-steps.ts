@@ -1,19 +1,28 @@
 import type { Lock } from '../../core/engine/holding/lock.js';
-import { isRetryable, LockLostError, LockUnavailableError } from '../../core/errors/index.js';
-import { onAbort } from '../../utils/cancellation.js';
-import { lockOptions, reportRun, subjectOf } from '../claims/job-run.js';
-import { isUnfinished, runKey, type Cursor } from './cursor.js';
+import type { Timer } from '../../utils/clock.js';
+import { lockOptions } from '../claims/job-run.js';
+import { errorText, lastAttemptOf, type Failure } from './control.js';
+import type { Cursor } from './cursor.js';
 import type { DurableProgress } from './durable-progress.js';
-import type { Version } from './job-store.js';
-import { afterFailure } from './next-step.js';
+import { crashOf, runAttempt, underJobLock, type Outcome } from './durable-run.js';
+import { JobControls } from './job-controls.js';
+import type { JobStore, Version } from './job-store.js';
+import { afterFailure, type Step } from './next-step.js';
+
+/** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
+export const POLL_BACKOFF = { initial: 50, max: 2_000 };
 
 /**
  * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has
  * read, so a step that has lost a race has no effect.
  */
 export class DurableSteps<T> {
-  /** How the last run of the request's own tick has ended, if that was here. */
-  outcome: { readonly result: T | undefined } | { readonly error: unknown } | undefined;
+  /** How the request's own tick has ended, if that was here. */
+  outcome: Outcome<T> | undefined;
+  /** Whether the last step has called the job. */
+  hasRun = false;
+  /** The cursor after the last step, if that was a success. */
+  succeeded: Version<Cursor> | undefined;
 
   /** @param isInterrupted returns whether a shutdown has stopped waiting for the request */
   constructor(
@@ -21,88 +30,138 @@ export class DurableSteps<T> {
     private readonly isInterrupted: () => boolean,
   ) {}
 
-  /** Takes the job's lock, and runs the tick or deals with its crashed run. Returns `false` without the lock. */
-  take(found: Version<Cursor>, next: Cursor): Promise<boolean> {
-    const { progress } = this;
-    const { key, withoutOverlapping } = progress.job;
-    const keys = withoutOverlapping === undefined ? runKey(key) : [key, runKey(key)];
-    const options = {
-      ...lockOptions(progress.job),
-      onContended: 'skip',
-      onLost: progress.context.runtime.defaults.onLost === 'report' ? 'report' : 'rollback',
-      ignoreTransaction: true,
-    } as const;
-    return new Promise<boolean | undefined>((resolve, reject) => {
-      const step = async (lock: Lock): Promise<true> => {
-        // A run that hangs must not keep this instance from the next one.
-        if (withoutOverlapping?.maxHold !== undefined) onAbort(lock.signal, () => resolve(true));
-        await (found.value.state === 'running' ? this.#recover(found) : this.#attempt(found, next, lock));
-        return true;
-      };
-      progress.context.runtime.withLock(keys, options, step).then(resolve, reject);
-    }).then(Boolean, (error: unknown) => {
-      if (error instanceof LockLostError || (error instanceof LockUnavailableError && isRetryable(error))) return false;
-      throw error;
+  /** Returns `false` without the lock. */
+  take(found: Version<Cursor>, step: Exclude<Step, { action: 'end' }>): Promise<boolean> {
+    [this.hasRun, this.succeeded] = [false, undefined];
+    return underJobLock(this.progress, 0, (lock) => {
+      if (step.action === 'drop') return this.#drop(found, step);
+      return step.action === 'recover' ? this.#recover(found) : this.#attempt(found, step.cursor, lock);
     });
+  }
+
+  async #drop(found: Version<Cursor>, { cursor, ticks, since }: Step & { action: 'drop' }): Promise<void> {
+    const { progress } = this;
+    const { stored, job } = progress;
+    const { attempt } = cursor;
+    const instance = attempt > 0 ? cursor.instance : progress.context.runtime.engine.label;
+    const last = attempt > 0 ? (await stored.read(lastAttemptOf(job.key)))?.value : undefined;
+    const error = last?.tick === cursor.tick ? last.error : '';
+    const failures = ticks.map((tick): Failure => ({ tick, attempt, state: 'expired', instance, error }));
+    if (!(await this.#giveUp(stored, found, { ...cursor, instance }, failures))) return;
+    progress.emit('jobSkipped', { scheduledAt: since, reason: 'expired' });
+    if (cursor.tick === progress.request.tick?.time) this.outcome ??= { result: undefined };
   }
 
   /** Records the failure of a run whose lock has ended before it. */
   async #recover(found: Version<Cursor>): Promise<void> {
     const { progress } = this;
-    const { tick, attempt, instance } = found.value;
-    if ((await progress.stored.read(progress.place))?.owner !== found.owner) return;
-    const failed = this.#afterFailure(found.value);
-    const error = new LockLostError(runKey(progress.job.key), `${instance} did not finish its run`);
+    const { context, backend, job, stored } = progress;
+    if ((await stored.read(progress.place))?.owner !== found.owner) return;
+    const { tick, attempt, instance, retryAt: aliveAt = Infinity } = found.value;
+    const ttl = backend.ttlOf(context.runtime.resolve(lockOptions(job), job.name));
+    // After a downtime, the retry has been due since an instance would have noticed the crash.
+    const noticedAt = Math.min(context.wallClock(), aliveAt + this.#heartbeat + ttl + POLL_BACKOFF.max);
+    const error = crashOf(progress, instance);
+    const failed = this.#afterFailure(found.value, error, noticedAt);
     // Before the write, whose reply may never come. No other instance reports the failure once it is recorded.
-    progress.emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: isUnfinished(failed) });
-    await progress.stored.replace(progress.place, found, failed);
+    progress.emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: failed.state === 'retrying' });
+    await this.#fail(stored, found, failed, error);
   }
 
   async #attempt(found: Version<Cursor>, next: Cursor, lock: Lock): Promise<void> {
     const { progress } = this;
-    const { runtime, headStart } = progress.context;
-    const cursor = found.value;
+    const { context, place, job } = progress;
+    const { tick } = next;
     // A shutdown waits for these writes: without them, another instance would take the run for a crashed one.
     const stored = progress.storedUntil(this.isInterrupted);
-    const { tick } = next;
-    const instance = runtime.engine.label;
-    const onServer = headStart.state() === 'listening' || undefined;
-    const running: Cursor = { ...next, instance, onServer };
-    const started = await stored.replace(progress.place, found, running);
+    const instance = context.runtime.engine.label;
+    const onServer = context.headStart.state() === 'listening' || undefined;
+    const canExpire = job.durable.catchUp !== undefined && next.attempt <= job.durable.retries;
+    const running: Cursor = { ...next, retryAt: canExpire ? context.wallClock() : undefined, instance, onServer };
+    const started = await stored.replace(place, found, running);
     if (started === undefined) return;
     if (!lock.held || progress.isStopping) {
-      await stored.replace(progress.place, started, cursor);
+      await stored.replace(place, started, found.value);
       return;
     }
-    if (!isUnfinished(cursor)) progress.reportExpired(cursor, tick - 1);
-    headStart.record(progress.job, true);
+    context.headStart.record(job, true);
+    this.hasRun = true;
 
-    const { attempt } = running;
-    const willRetry = attempt <= progress.job.durable.retries;
-    const about = { ...subjectOf(progress.job, progress.backend), scheduledAt: tick, attempt };
-    const call = () => progress.request.call({ time: tick, deadline: undefined, attempt });
-    const outcome = await reportRun(runtime.engine, about, call, willRetry).then(
-      (result) => ({ result }),
-      (error: unknown) => ({ error }),
-    );
-    const hasFailed = 'error' in outcome;
-    if (tick === progress.request.tick?.time) this.outcome = hasFailed && willRetry ? { result: undefined } : outcome;
-    if (hasFailed) {
-      await stored.replace(progress.place, started, this.#afterFailure(running));
-      return;
-    }
+    const stopHeartbeat = canExpire ? this.#startHeartbeat(stored, started, lock) : undefined;
+    let failed = running;
+    const outcome = await runAttempt(progress, running, (error) => {
+      failed = this.#afterFailure(running, error, context.wallClock());
+      return failed.state === 'retrying';
+    });
+    if (tick === progress.request.tick?.time)
+      this.outcome = failed.state === 'retrying' ? { result: undefined } : outcome;
+    const current = stopHeartbeat ? await stopHeartbeat() : started;
+    if ('error' in outcome) return this.#fail(stored, current, failed, outcome.error);
 
-    // Another instance may have taken this run for a crashed one, but a known success ends all retries.
-    const succeeded: Cursor = { ...running, state: 'succeeded', lastSuccess: tick };
-    for (
-      let last: Version<Cursor> | undefined = started;
-      last && last.value.tick <= tick;
-      last = await stored.read(progress.place)
-    )
-      if ((await stored.replace(progress.place, last, succeeded)) !== undefined) return;
+    const succeeded: Cursor = { ...running, state: 'succeeded', retryAt: undefined, lastSuccess: tick };
+    this.succeeded = await stored.replace(place, current, succeeded);
+    if (this.succeeded !== undefined) return void context.lastFinished.set(progress.id, succeeded);
+    // Another instance has taken this run for a crashed one, but a known success ends all retries.
+    for (let last; (last = await stored.read(place)) && last.value.tick <= tick;)
+      if (await stored.replace(place, last, succeeded)) break;
+    await new JobControls(stored).remove(tick);
   }
 
-  #afterFailure(cursor: Cursor): Cursor {
-    return afterFailure(cursor, { job: this.progress.job, now: this.progress.context.wallClock() });
+  /** The time between two signs of life, which date a crash that nobody has seen. */
+  get #heartbeat(): number {
+    return (this.progress.job.durable.catchUp ?? Infinity) / 2;
+  }
+
+  /** Returns a function that stops it, and returns the last version of the cursor. */
+  #startHeartbeat(stored: JobStore, started: Version<Cursor>, lock: Lock): () => Promise<Version<Cursor>> {
+    const { context, place } = this.progress;
+    let version = Promise.resolve(started);
+    let timer: Timer;
+    const write = async (last: Version<Cursor>): Promise<Version<Cursor>> =>
+      (await stored.replace(place, last, { ...last.value, retryAt: context.wallClock() }).catch(() => last)) ?? last;
+    const schedule = (): void => {
+      timer = context.runtime.engine.clock.after(this.#heartbeat, () => {
+        if (!lock.held) return;
+        version = version.then(write);
+        schedule();
+      });
+    };
+    schedule();
+    return () => {
+      timer.cancel();
+      return version;
+    };
+  }
+
+  #afterFailure(cursor: Cursor, error: unknown, at: number): Cursor {
+    const { job, context } = this.progress;
+    const report = (problem: unknown) => context.runtime.engine.events.onError?.(problem, 'job');
+    const delay = cursor.attempt > job.durable.retries ? false : job.durable.retryDelay(cursor.attempt, error, report);
+    return afterFailure(cursor, delay === false ? undefined : at + delay);
+  }
+
+  async #fail(stored: JobStore, found: Version<Cursor>, failed: Cursor, cause: unknown): Promise<void> {
+    const { place, job } = this.progress;
+    const { tick, attempt, instance } = failed;
+    const failure: Failure = { tick, attempt, state: 'failed', instance, error: errorText(cause) };
+    if (failed.state === 'failed') return void (await this.#giveUp(stored, found, failed, [failure]));
+    if (job.durable.catchUp !== undefined) {
+      const lastAttempt = lastAttemptOf(job.key);
+      await stored.replace(lastAttempt, await stored.read(lastAttempt), failure);
+    }
+    await stored.replace(place, found, failed);
+  }
+
+  /** Lists ticks before the cursor leaves them, so that a crash in between loses none. Returns whether it has moved. */
+  async #giveUp(stored: JobStore, found: Version<Cursor>, next: Cursor, failures: Failure[]): Promise<boolean> {
+    const { place } = this.progress;
+    const controls = new JobControls(stored);
+    if ((await stored.read(place))?.owner !== found.owner) return false;
+    await controls.add(failures);
+    if (await stored.replace(place, found, next)) return true;
+    // A run that had lost its lock may have succeeded in the meantime.
+    const { lastSuccess = -Infinity } = (await stored.read(place))?.value ?? {};
+    if (failures.some(({ tick }) => tick === lastSuccess)) await controls.remove(lastSuccess);
+    return false;
   }
 }

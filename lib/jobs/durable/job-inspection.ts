@@ -13,7 +13,7 @@ const MAX_COUNTED_TICKS = 100;
 /** What the store knows of a durable job. Times are in milliseconds since the epoch. */
 export interface JobProgress extends Pick<Cursor, 'tick' | 'attempt' | 'instance'> {
   /** `interrupted`: the lock of the run has ended before it, as after a crash, and no instance has noticed yet. */
-  readonly state: Cursor['state'] | 'interrupted';
+  readonly state: Cursor['state'] | 'interrupted' | 'expired';
   /** The scheduled time of the last tick that has succeeded. */
   readonly lastSuccess: number | null;
   readonly backlog: Backlog;
@@ -58,7 +58,8 @@ export async function progressOf(runtime: LockRuntime, job: KnownJob): Promise<J
   const cursor = decodeCursor(last?.label);
   if (cursor === undefined || (options === undefined && (await isPlainAgain(runtime, job, cursor)))) return undefined;
   const { tick, attempt, instance, lastSuccess = null } = cursor;
-  const state = isUnlocked && last?.owner === first?.owner ? 'interrupted' : cursor.state;
+  const hasExpired = cursor.state === 'failed' && attempt === 0;
+  const state = isUnlocked && last?.owner === first?.owner ? 'interrupted' : hasExpired ? 'expired' : cursor.state;
   return { tick, attempt, instance, state, lastSuccess, backlog: await backlogOf(runtime, job, cursor, now) };
 }
 
@@ -74,7 +75,7 @@ async function backlogOf(runtime: LockRuntime, job: KnownJob, cursor: Cursor, no
   const { next = Infinity, window = 0 } = cursor;
   const { catchUp } = options?.durable ?? cursor;
   const catchesUp = catchUp !== undefined && cursor.catchUp !== undefined;
-  const oldest = now - window - (catchUp ?? options?.onOneInstance?.maxDelay ?? Infinity);
+  const oldest = now - window - (catchUp ?? Infinity);
   const retried = cursor.state === 'retrying' ? [cursor.tick] : [];
   if (timetable === undefined && catchesUp && next < oldest)
     return { since: retried[0] ?? next, ticks: retried.length, isExact: false };

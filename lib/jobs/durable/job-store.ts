@@ -67,6 +67,11 @@ export class JobStore {
     });
   }
 
+  /** Deletes a value, unless another version has replaced it. */
+  async delete<T>({ key }: Place<T>, { owner }: Version<T>): Promise<void> {
+    await this.persist(() => this.backend.store.forceRelease(key, owner));
+  }
+
   /**
    * Repeats a request until it succeeds.
    *

@@ -1,7 +1,11 @@
 // What a durable job does next, as a pure function of its cursor and the time.
 import type { DurableJob } from '../claims/job-settings.js';
 import type { Timetable } from '../timetable/tick.js';
-import { isUnfinished, type Cursor } from './cursor.js';
+import { MAX_FAILURES } from './control.js';
+import type { Cursor } from './cursor.js';
+
+/** Without `catchUp`, so many ticks in a row without a claim are a downtime, to whose end the search jumps. */
+const MAX_UNCLAIMED_TICKS = 100;
 
 /** What one call knows besides the cursor. Times are in ms since the epoch. */
 export interface Outlook {
@@ -10,49 +14,76 @@ export interface Outlook {
   readonly now: number;
   /** Later ticks have calls of their own. */
   readonly horizon: number;
-  /** The tick that has fired. */
-  readonly own: number | undefined;
-  /** The ticks up to this time have turned out to have no durable claim. */
-  readonly searched: number;
+  /** The ticks that have fired here, oldest first. Without `catchUp`, only those that were claimed in time. */
+  readonly fired: readonly number[];
+  /** The ticks after the cursor that have turned out to have no durable claim, oldest first. */
+  readonly unclaimed: readonly number[];
 }
 
 /**
  * - `start`: run a tick for the first time, if it has a durable claim.
  * - `retry`: run the cursor's tick again, once its delay has passed.
  * - `recover`: record a failure, if the run has lost its lock.
+ * - `drop`: list `ticks` as expired. `since` is the oldest that will not run, which may be too old to be listed.
  * - `pass`: store that no tick up to the horizon is to run.
  *
- * `cursor` is what the step writes first.
+ * `cursor` is what the step writes, or for `recover` what it has found.
  */
 export type Step =
-  { readonly action: 'end' } | { readonly action: 'start' | 'retry' | 'recover' | 'pass'; readonly cursor: Cursor };
+  | { readonly action: 'end' }
+  | { readonly action: 'start' | 'retry' | 'recover' | 'pass'; readonly cursor: Cursor }
+  | { readonly action: 'drop'; readonly cursor: Cursor; readonly ticks: readonly number[]; readonly since: number };
 
 export function nextStep(cursor: Cursor, outlook: Outlook): Step {
-  const { horizon, now } = outlook;
-  if (cursor.tick > horizon) return { action: 'end' };
-  if (cursor.state === 'running') return { action: 'recover', cursor: afterFailure(cursor, outlook) };
+  const { job, horizon, now } = outlook;
+  const { tick, state, attempt, retryAt = now } = cursor;
+  if (tick > horizon) return { action: 'end' };
+  if (state === 'running') return { action: 'recover', cursor };
   const running = { ...cursor, state: 'running', retryAt: undefined } as const;
-  if (isUnfinished(cursor)) return { action: 'retry', cursor: { ...running, attempt: cursor.attempt + 1 } };
-  const tick = nextTick(cursor, outlook);
-  if (tick <= horizon)
-    return { action: 'start', cursor: { ...running, tick, attempt: 1, ...ticksAfter(tick, cursor, outlook) } };
+  if (state === 'retrying') {
+    if (now - retryAt > (job.durable.catchUp ?? Infinity))
+      return { action: 'drop', cursor: { ...running, state: 'failed' }, ticks: [tick], since: tick };
+    return { action: 'retry', cursor: { ...running, attempt: attempt + 1 } };
+  }
+
+  const next = firstWaiting(cursor, outlook);
+  if (next <= horizon && next < oldestOf(outlook) && outlook.timetable && catchesUp(cursor, outlook))
+    return dropExpired(cursor, next, outlook.timetable, outlook);
+  if (next <= horizon)
+    return { action: 'start', cursor: { ...running, tick: next, attempt: 1, ...ticksAfter(next, cursor, outlook) } };
+
   const passed = { ...cursor, ...ticksAfter(horizon, cursor, outlook) };
   const isCurrent = passed.next === cursor.next && passed.catchUp === cursor.catchUp;
   const isOutdated = (passed.next ?? Infinity) <= Math.min(cursor.next ?? Infinity, now);
   return isCurrent || isOutdated ? { action: 'end' } : { action: 'pass', cursor: passed };
 }
 
-function nextTick(cursor: Cursor, outlook: Outlook): number {
-  const { timetable, horizon, own = Infinity, searched } = outlook;
-  const first = Math.min(cursor.next ?? Infinity, own);
-  const time = Math.max(cursor.tick, first - 1, oldestOf(outlook) - 1, searched);
-  return time < horizon ? Math.min(timetable?.after(time) ?? Infinity, own) : Infinity;
+/** Returns the tick to start or to drop. It is after the horizon if there is none. */
+function firstWaiting(cursor: Cursor, outlook: Outlook): number {
+  const { job, timetable, horizon, fired, unclaimed } = outlook;
+  const { catchUp, coalesce } = job.durable;
+  const oldest = catchesUp(cursor, outlook) ? -Infinity : oldestOf(outlook) - 1;
+  const done = Math.max(cursor.tick, unclaimed.at(-1) ?? -Infinity, catchUp === undefined ? -Infinity : oldest);
+  // After a change of the schedule, a tick can fire before the cursor's next one.
+  const own = fired.find((time) => time > done) ?? Infinity;
+  const skipped = unclaimed.length < MAX_UNCLAIMED_TICKS ? -Infinity : oldest;
+  const from = Math.max(done, Math.min(cursor.next ?? Infinity, own) - 1, skipped);
+  const first = Math.min(from < horizon ? (timetable?.after(from) ?? Infinity) : Infinity, own);
+  return coalesce && timetable && first < horizon ? timetable.latest(horizon) : first;
 }
 
-export function afterFailure(cursor: Cursor, { job, now }: Pick<Outlook, 'job' | 'now'>): Cursor {
-  const { retries, retryDelay } = job.durable;
-  if (cursor.attempt > retries) return { ...cursor, state: 'failed' };
-  return { ...cursor, state: 'retrying', retryAt: Math.ceil(now + retryDelay) };
+function dropExpired(cursor: Cursor, since: number, timetable: Timetable, outlook: Outlook): Step {
+  const tick = Math.max(since, timetable.latest(Math.max(since, Math.min(outlook.horizon, oldestOf(outlook) - 1))));
+  const ticks = [tick];
+  for (let time = tick; time > since && ticks.length < MAX_FAILURES;)
+    ticks.unshift((time = timetable.latest(time - 1)));
+  const dropped = { ...cursor, tick, attempt: 0, state: 'failed', ...ticksAfter(tick, cursor, outlook) } as const;
+  return { action: 'drop', cursor: dropped, ticks, since };
+}
+
+/** @param retryAt `undefined` if no retry is left */
+export function afterFailure(cursor: Cursor, retryAt: number | undefined): Cursor {
+  return { ...cursor, state: retryAt === undefined ? 'failed' : 'retrying', retryAt: retryAt && Math.ceil(retryAt) };
 }
 
 /** Returns what a cursor says of the ticks after `time`. */
@@ -65,7 +96,12 @@ export function ticksAfter(
   return { next: timetable?.after(time), window: timetable?.window || undefined, catchUp };
 }
 
-/** Returns the time of the oldest tick that may still start. */
+/** Ticks that were missed before an instance had the option are not caught up on. */
+export function catchesUp(cursor: Cursor, { job }: Pick<Outlook, 'job'>): boolean {
+  return job.durable.catchUp !== undefined && cursor.catchUp !== undefined;
+}
+
+/** Returns the time of the oldest tick that may still be claimed. */
 export function oldestOf({ job, timetable, now }: Pick<Outlook, 'job' | 'timetable' | 'now'>): number {
   return now - (timetable?.window ?? 0) - (job.durable.catchUp ?? job.onOneInstance.maxDelay);
 }

@@ -2,10 +2,11 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { runtimeRefOf } from '../../nest/runtime-ref.js';
+import { isDevelopment } from '../../utils/environment.js';
 import type { JobInstance } from './job-instances.js';
 import { COMMON_LOCK_ADVICE } from './job.js';
-import { isScheduled } from './schedule-internals.js';
-import type { ScheduledJob } from './scheduler.js';
+import { isRepeated, isScheduled } from './schedule-internals.js';
+import type { ScheduledMethod } from './scheduler.js';
 
 /**
  * @param schedule what the scheduler has registered for the job
@@ -14,7 +15,7 @@ import type { ScheduledJob } from './scheduler.js';
 export function checkTicks(
   { job, instance, name, method, isStatic, hasClaims, hasTicks }: JobInstance,
   hasScheduler: boolean,
-  schedule: ScheduledJob['schedule'] | undefined,
+  schedule: ScheduledMethod['schedule'] | undefined,
 ): void {
   if (!hasClaims) return;
   const callSite = `@OnOneInstance() on ${job.name}`;
@@ -43,6 +44,29 @@ export function checkTicks(
     callSite,
     'the calls of this version of @nestjs/schedule cannot be identified, so every instance would run the job. ' +
       'Use a tested version (4 to 12)',
+  );
+}
+
+/** @throws LockOptionsError unless a `@DispatchJobs()` method has ticks that all instances share, and runs on each */
+export function checkDispatcher(method: object, label: string, isJob: boolean): void {
+  if (!isJob && isRepeated(method)) return;
+  throw optionError(
+    `@DispatchJobs() on ${label}`,
+    isJob
+      ? 'the method also has @OnOneInstance() or @WithoutOverlapping(), but must run on every instance. Remove that, and pass its options to runJob()'
+      : 'the method has no @Cron() or @Interval(), so there is no tick for its calls of runJob(). Move the decorator to the scheduled method',
+  );
+}
+
+/** @throws LockOptionsError if instances in two time zones would each run a tick */
+export function checkZone({ label, job, schedule }: ScheduledMethod): void {
+  if (isDevelopment() || (job !== undefined && job.onOneInstance === undefined)) return;
+  const zone = schedule.implicitZone;
+  if (zone === undefined) return;
+  throw optionError(
+    `@Cron() on ${label}`,
+    `it has no timeZone, and this host is not on UTC but on ${zone}, so an instance in another zone would run the job a second time. ` +
+      `To keep its times on this host, add { timeZone: '${zone}' }. If other hosts are in another zone, choose one for all`,
   );
 }
 

@@ -2,16 +2,18 @@ import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleD
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { canonicalKey } from '../../core/keys/index.js';
 import { decoratedClasses } from '../../nest/discovery/decorated-classes.js';
-import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
+import { Shutdown, Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
 import { locksOf } from '../../nest/lock-metadata.js';
 import { RunOnce } from '../../nest/run-once.js';
 import { runKey } from '../durable/cursor.js';
 import type { Timetable } from '../timetable/tick.js';
-import { checkKeys, checkTicks } from './job-checks.js';
+import { catchUpOnStart } from './catch-up.js';
+import { isDispatcher } from './dispatch-jobs.decorator.js';
+import { checkDispatcher, checkKeys, checkTicks, checkZone } from './job-checks.js';
 import { jobInstancesOf, type JobInstance } from './job-instances.js';
 import { Job } from './job.js';
-import { checkTimer } from './schedule-internals.js';
-import { catchUp, interceptScheduler, type ScheduledJob } from './scheduler.js';
+import { checkTimer, isScheduled } from './schedule-internals.js';
+import { interceptScheduler, type ScheduledMethod } from './scheduler.js';
 
 const logger = new Logger('LockModule');
 
@@ -29,9 +31,12 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
   private jobs: readonly JobInstance[] = [];
   private elections: readonly string[] = [];
   private keys: ReadonlySet<string> = new Set();
-  private readonly scheduled: ScheduledJob[] = [];
+  private readonly scheduled: ScheduledMethod[] = [];
+  /** The methods that the scheduler is to call. */
+  private readonly labels = new Set<string>();
   private scheduler: ReturnType<typeof interceptScheduler> | undefined;
   private bootstrappedAt = 0;
+  private endCatchUp: (() => void) | undefined;
   private onReady!: () => void;
   /** Resolves after the start-up, or at the shutdown that follows a failed one. */
   private readonly ready = new Promise<void>((resolve) => (this.onReady = resolve));
@@ -39,6 +44,7 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
+    @Inject(Shutdown) private readonly shutdown: Shutdown,
     @Inject(Startup) startup: Startup,
   ) {
     startup.join(this);
@@ -50,14 +56,20 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     Job.requireKeys(
       classes.flatMap(({ type, methods }) => methods.flatMap(({ name }) => Job.allOf(type.prototype, name))),
     );
-    for (const { type, methods } of classes) {
-      for (const { name, method } of methods)
-        if (Job.allOf(type.prototype, name).length > 0 || locksOf(method).length > 0)
-          checkTimer(method, `${type.name}.${name}`);
+    const instances = new Set<unknown>();
+    for (const { type, methods, registrations } of classes) {
+      for (const { name, method } of methods) {
+        const [label, dispatches] = [`${type.name}.${name}`, isDispatcher(type.prototype, name)];
+        const isJob = Job.allOf(type.prototype, name).length > 0;
+        if (isJob || dispatches || locksOf(method).length > 0) checkTimer(method, label);
+        if (dispatches) checkDispatcher(method, label, isJob);
+        if (!(isJob || dispatches) || !isScheduled(method) || registrations.length === 0) continue;
+        this.labels.add(label);
+        for (const { instance } of registrations) instances.add(instance);
+      }
     }
     this.jobs = classes.flatMap(jobInstancesOf);
     this.elections = classes.flatMap(({ election }) => election?.key ?? []).map(canonicalKey);
-    const instances = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ instance }) => instance));
     if (instances.size > 0)
       this.scheduler = interceptScheduler(this.discovery, instances, this.ready, (job) => this.scheduled.push(job));
   }
@@ -74,15 +86,14 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     );
     this.keys = new Set(keys.flatMap((key) => (key === undefined ? [] : [key, runKey(key)])));
     if (this.scheduler === 'missing') {
-      const missed = new Set(this.jobs.filter(({ hasTicks }) => hasTicks).map(({ label }) => label));
       logger.warn(
-        `ScheduleModule is missing, so nothing runs ${[...missed].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
+        `ScheduleModule is missing, so nothing runs ${[...this.labels].join(', ')} on schedule. Import ScheduleModule.forRoot() in the root module.`,
       );
     }
     // "Declared": the scheduler starts its jobs later, and leaves out those that its options or `disabled` turn off.
     const lines = this.scheduled.map(
-      ({ job, instance, schedule }) =>
-        `The job "${job.key.resolve(instance)}" is declared to run ${schedule.description}.`,
+      ({ job, instance, label, schedule }) =>
+        `${job ? `The job "${job.key.resolve(instance)}"` : label} is declared to run ${schedule.description}.`,
     );
     for (const line of new Set(lines)) logger.log(line);
   }
@@ -92,20 +103,22 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     this.bootstrappedAt = Date.now();
   }
 
-  /** Lets the durable jobs that the scheduler has started catch up, without delaying the start-up. */
+  /**
+   * Lets durable jobs catch up, without delaying the start-up.
+   *
+   * @throws LockOptionsError if the ticks of a job depend on the time zone of its host
+   */
   async afterBootstrap(): Promise<void> {
+    await this.shutdown.closeOnFailure(() => this.scheduled.forEach(checkZone));
     this.onReady();
     // After the ticks that have fired in the meantime.
     await this.ready;
-    for (const scheduled of this.scheduled) {
-      if (scheduled.job.durable === undefined || scheduled.schedule.nextTick(this.bootstrappedAt) === undefined)
-        continue;
-      catchUp(scheduled).catch((error: unknown) => logger.error(error));
-    }
+    this.endCatchUp = catchUpOnStart(this.scheduled, (error) => logger.error(error));
   }
 
   onModuleDestroy(): void {
     this.onReady();
+    this.endCatchUp?.();
   }
 
   /** Whether a decorated method has the key, or locks it for its durable runs. */
@@ -127,7 +140,7 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     });
   }
 
-  private scheduledOf(job: Job, instance: unknown): ScheduledJob | undefined {
+  private scheduledOf(job: Job, instance: unknown): ScheduledMethod | undefined {
     return this.scheduled.find((each) => each.job === job && each.instance === instance);
   }
 }

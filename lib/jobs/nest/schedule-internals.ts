@@ -19,18 +19,13 @@ export interface CronOptions {
   readonly name?: string;
   readonly timeZone?: string;
   readonly utcOffset?: number;
-}
-
-export interface CronJob extends CronJobLike {
-  /** `cron` 4. */
-  readonly isActive?: boolean;
-  /** `cron` 2 and 3. */
-  readonly running?: boolean;
+  readonly initialDelay?: number;
+  readonly disabled?: boolean;
 }
 
 export interface SchedulerRegistry {
   doesExist(type: 'cron' | 'interval' | 'timeout', name: string): boolean;
-  getCronJob(name: string): CronJob;
+  getCronJob(name: string): CronJobLike;
 }
 
 /** The schedule of a method, and its name in the registry. */
@@ -51,6 +46,11 @@ interface ScheduleExplorer {
  */
 export function isScheduled(method: object): boolean {
   return [TYPE, NAME, CRON_OPTIONS, ...Object.values(TIMER_OPTIONS)].some((key) => Reflect.hasMetadata(key, method));
+}
+
+/** Whether a method has `@Cron()` or `@Interval()`. */
+export function isRepeated(method: object): boolean {
+  return [CRON_OPTIONS, TIMER_OPTIONS.interval].some((key) => Reflect.hasMetadata(key, method));
 }
 
 /**

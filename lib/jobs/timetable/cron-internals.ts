@@ -2,8 +2,8 @@
 // but not documented. Around a change of the clocks, it also finds times that the expression does not have, so it is
 // asked only for local times.
 import { hasMethod, optionError } from '../../core/options/index.js';
-import { tickAfter } from './local-time.js';
 import { ForgetfulMap } from '../../utils/forgetful-map.js';
+import { tickAfter } from './local-time.js';
 
 /** A `CronJob` of the `cron` package, which `@nestjs/schedule` uses. */
 export interface CronJobLike {
@@ -22,8 +22,12 @@ interface ZonedTime {
 
 interface CronTime {
   readonly source: string | ZonedTime;
-  /** The hours that the expression has, as keys. */
+  /** Each field has its values as keys. */
+  readonly minute: object;
   readonly hour: object;
+  readonly dayOfMonth: object;
+  readonly month: object;
+  readonly dayOfWeek: object;
   sendAt(): ZonedTime;
   getNextDateFrom(start: ZonedTime): ZonedTime;
 }
@@ -65,6 +69,26 @@ export function isExtraFiring(job: Pick<CronJobLike, 'cronTime'>, firedAt: numbe
   if (firedAt - latest < CRON_RESOLUTION_MS) return false;
   const scheduled = search(job, Math.max(latest, firedAt - MINUTE_MS), 'firing');
   return latest < scheduled && scheduled <= firedAt;
+}
+
+/** Whether the job would have other ticks on UTC, in winter or in summer. */
+export function dependsOnZone(job: Pick<CronJobLike, 'cronTime'>): boolean {
+  const schedule = scheduleOf(job);
+  if (typeof schedule?.source !== 'string') return false;
+  const { minute, hour, dayOfMonth, month, dayOfWeek } = schedule;
+  const hasEveryHour = [hour, dayOfMonth, month, dayOfWeek].flatMap(Object.keys).length === 24 + 31 + 12 + 7;
+  const zoned = schedule.sendAt();
+  return [0, 6].some((monthIndex) => {
+    const { offset } = at(zoned, Date.UTC(new Date().getUTCFullYear(), monthIndex));
+    const keepsMinutes = Object.keys(minute).every((each) => (Number(each) + Math.abs(offset)) % 60 in minute);
+    return offset !== 0 && !(hasEveryHour && keepsMinutes);
+  });
+}
+
+/** `cron` 4 has renamed the property. */
+export function isCronRunning(job: CronJobLike): boolean {
+  const { isActive, running } = job as { readonly isActive?: boolean; readonly running?: boolean };
+  return isActive ?? running ?? false;
 }
 
 type NextAfter = (time: number) => number;

@@ -1,4 +1,4 @@
-import { cronTimeAfter, isExtraFiring, previousCronTime, type CronJobLike } from './cron-internals.js';
+import { cronTimeAfter, isExtraFiring, isCronRunning, previousCronTime, type CronJobLike } from './cron-internals.js';
 
 /** One scheduled run of a job. */
 export interface Tick {
@@ -16,6 +16,18 @@ export interface Timetable {
   readonly window: number;
   /** Returns the first scheduled time after `time`, if there is one. */
   after(time: number): number | undefined;
+  /** Returns the last scheduled time at or before `time`, which must exist. */
+  latest(time: number): number;
+  /** Whether the timer of this process fires. */
+  isRunning(): boolean;
+}
+
+/** What is due. Without a tick, a durable job runs what earlier ticks have left, and a plain job nothing. */
+export interface Due {
+  readonly tick: Tick | undefined;
+  readonly timetable?: Timetable | undefined;
+  /** The time after which the ticks of a new durable job count, if that is not now. */
+  readonly since?: number | undefined;
 }
 
 export function tickAt(time: number): Tick {
@@ -41,15 +53,20 @@ export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tic
   return isExtraFiring(job, firedAt.getTime(), time) ? undefined : tickAt(time);
 }
 
-export function cronTimetable(job: Pick<CronJobLike, 'cronTime'>): Timetable {
-  return { window: 0, after: (time) => cronTimeAfter(job, time) };
+export function cronTimetable(job: CronJobLike): Timetable {
+  return {
+    window: 0,
+    after: (time) => cronTimeAfter(job, time),
+    latest: (time) => previousCronTime(job, time),
+    isRunning: () => isCronRunning(job),
+  };
 }
 
-export function intervalTimetable(period: number): Timetable {
+export function intervalTimetable(period: number, isRunning: () => boolean): Timetable {
   const after = (time: number): number => {
     const next = intervalTick(time + period, period).time;
     // A fractional period can be rounded down.
     return next > time ? next : intervalTick(time + 1.5 * period, period).time;
   };
-  return { window: period, after };
+  return { window: period, after, latest: (time) => intervalTick(time, period).time, isRunning };
 }

@@ -1,5 +1,6 @@
 import { LockOptionsError } from '../../core/errors/index.js';
 import { rules, type RulesFor } from '../../core/options/index.js';
+import { isDevelopment } from '../../utils/environment.js';
 
 /** The option of every store whose server can be set up to forget what it has granted. */
 export interface DataLossOptions {
@@ -20,6 +21,7 @@ export const DATA_LOSS_RULES = {
 export const EFFECT_OF_LOSS = {
   locks: 'a held lock can be granted again',
   records: 'a completed call can run again',
+  'progress of durable jobs': 'a tick can be lost or run again',
 } as const;
 
 /** A configuration under which a crash of the server loses recent writes. */
@@ -31,7 +33,7 @@ export interface LossySetting {
 }
 
 /** @param server the product and its address */
-export function crashRisk(server: string, keeps: 'locks' | 'records', { setting, fix }: LossySetting): string {
+export function crashRisk(server: string, keeps: keyof typeof EFFECT_OF_LOSS, { setting, fix }: LossySetting): string {
   const loss = `a crash of the server loses the latest ${keeps}`;
   return `${server} has ${setting}, so ${loss}, and ${EFFECT_OF_LOSS[keeps]}. ${fix}.`;
 }
@@ -52,12 +54,6 @@ export function checkRisks(
   if (risks.length > 0) refuseUnlessDevelopment(callSite, risks.join(' '), 'To accept the risk', 'allowDataLoss');
   // A schema of ConfigModule may have set it, without the user's knowledge.
   return risks.map((risk) => `${risk} This is accepted only because NODE_ENV is ${process.env['NODE_ENV']}.`);
-}
-
-/** Whether this is a developer's machine or a test. An unset `NODE_ENV` is neither: many deployments leave it so. */
-export function isDevelopment(): boolean {
-  // `set NODE_ENV=test && …` on Windows includes the space.
-  return /^\s*(development|test)\s*$/i.test(process.env['NODE_ENV'] ?? '');
 }
 
 /**

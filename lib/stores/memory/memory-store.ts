@@ -18,8 +18,9 @@ import {
   type TransferRequest,
 } from '../../core/contract/index.js';
 import { readOptions, rules, type RulesFor } from '../../core/options/index.js';
+import { isDevelopment } from '../../utils/environment.js';
 import { KeyMap } from '../../utils/key-map.js';
-import { isDevelopment, refuseUnlessDevelopment } from '../common/data-loss.js';
+import { refuseUnlessDevelopment } from '../common/data-loss.js';
 import { extend, LeaseHold, type Releaser } from '../common/lease-hold.js';
 import { Pruner } from '../common/pruner.js';
 import { MemoryKey } from './memory-key.js';

@@ -212,7 +212,7 @@ describe('the backlog', () => {
     expect((await progress(app))?.backlog).toEqual({ since: minute(3), ticks: 2, isExact: true });
   });
 
-  it('without catchUp, has only the ticks that have fired and are within maxDelay', async () => {
+  it('without catchUp, has only the ticks that have fired', async () => {
     const options = { retries: 1, retryDelay: '1h', maxDelay: '150s' };
     work = fail;
     await downtime(options, 3.5);
@@ -220,7 +220,7 @@ describe('the backlog', () => {
     await advanceTo(minute(4.2));
     expect((await progress(app))?.backlog).toEqual({ since: minute(1), ticks: 2, isExact: true });
     await advanceTo(minute(7.2));
-    expect((await progress(app))?.backlog).toEqual({ since: minute(1), ticks: 4, isExact: true });
+    expect((await progress(app))?.backlog).toEqual({ since: minute(1), ticks: 5, isExact: true });
   });
 
   it.each([

@@ -283,6 +283,39 @@ describe('catchUp', () => {
     );
   });
 
+  it('begins once an initialDelay has passed, with the ticks of that delay', async () => {
+    await fleet.start('a', settle(CATCH_UP, Cron('0 */10 * * * *', { initialDelay: 12 * MINUTE })));
+    await advanceTo(minute(11.9));
+    expect(ticks()).toBe('');
+    await advanceTo(minute(12.1));
+    expect(ticks()).toBe('10');
+  });
+
+  it('runs a tick that is missed after an instance has ended within its initialDelay', async () => {
+    await downtime(CATCH_UP, 0.5, 1.5, () => Cron('0 * * * * *', { initialDelay: 5 * MINUTE }));
+    await fleet.start('a', settle(CATCH_UP));
+    await elapse(1_000);
+    expect(ticks()).toBe('1');
+  });
+
+  it('works off a backlog on a worker without a head start for each tick', async () => {
+    await (await fleet.start('old', settle(CATCH_UP), { kind: 'worker' })).close();
+    await advanceTo(minute(50.5));
+    await fleet.start('a', settle(CATCH_UP), { kind: 'worker' });
+    await elapse(500);
+    expect(runs).toHaveLength(50);
+  });
+
+  it('runs only the latest of the missed ticks with coalesce, and lists none', async () => {
+    const options = { catchUp: '5m', coalesce: true };
+    await downtime(options, 1.5, 20.5);
+    work = ({ tick }) => tick === '20' && elapse(4 * MINUTE);
+    const [app] = await Promise.all(['a', 'b'].map((name) => fleet.start(name, settle(options))));
+    await advanceTo(minute(25.5));
+    expect(ticks()).toBe('1 20 24 25');
+    expect(await app!.get(LockService).listJobs()).toEqual([]);
+  });
+
   it('leaves the rest to the next instance at a shutdown, which waits only for the run in progress', async () => {
     await downtime(CATCH_UP, 0.5, 4.1);
     work = () => elapse(3_000);
@@ -472,30 +505,70 @@ describe('retries', () => {
     expect(runs).toMatchObject([{ tick: '1', instance: 'b' }]);
   });
 
-  it('make a later tick wait, but for no longer than maxDelay', async () => {
-    work = ({ tick }) => tick === '1' && fail();
-    const skipped = eventsOf(await fleet.start('a', settle({ retries: 1, retryDelay: '150s' })), 'jobSkipped');
-    await advanceTo(minute(4.5));
-    expect(ticks()).toBe('1 1#2 3 4');
-    expect(skipped).toMatchObject([{ scheduledAt: minute(2), reason: 'late' }]);
+  it('make later ticks wait, and run each that was claimed in time', async () => {
+    work = ({ tick }) => tick.split('#')[0] === '1' && fail();
+    await fleet.start('a', settle({ retries: 3, retryDelay: '3m' }));
+    await advanceTo(minute(11.5));
+    expect(ticks()).toBe('1 1#2 1#3 1#4 2 3 4 5 6 7 8 9 10 11');
+    await elapse(2.1 * MINUTE);
+    const stored = await fleet.locks.options.store.list!({ prefix: '<tick>:settle:18', limit: 20 });
+    expect(stored).toHaveLength(2);
   });
 
-  it('report such a tick as late even if an instance that never had it has moved on', async () => {
+  it('leave the waiting ticks to the next instance, but not those of a downtime', async () => {
     work = ({ tick }) => tick === '1' && fail();
-    const [link, options] = [connection(), { retries: 1, retryDelay: '150s' }];
-    const skipped = eventsOf(await fleet.start('a', settle(options), { store: link.store }), 'jobSkipped');
-    await advanceTo(minute(2.5));
-    await fleet.start('b', settle(options));
-    await advanceTo(minute(3.2));
-    link.isUp = false;
-    await advanceTo(minute(3.7));
-    link.isUp = true;
-    await elapse(5_000);
-    expect(ticks()).toBe('1 1#2 3');
-    expect(skipped).toMatchObject([
-      { scheduledAt: minute(2), reason: 'late' },
-      { scheduledAt: minute(3), reason: 'claimed', holder: 'b' },
-    ]);
+    const options = { retries: 1, retryDelay: '20m' };
+    await downtime(options, 4.5, 6.5);
+    await downtime(options, 8.5, 300.5);
+    await fleet.start('a', settle(options));
+    await advanceTo(minute(301.5));
+    expect(ticks()).toBe('1 1#2 2 3 4 7 8 301');
+  });
+
+  it('stop with the CronJob of their instance, and go on when it is started', async () => {
+    work = fail;
+    const app = await fleet.start('a', settle({ retries: 4, retryDelay: '5s' }));
+    const cronJob = app.get(SchedulerRegistry).getCronJob('settle');
+    await advanceTo(minute(1) + 1_000);
+    await cronJob.stop();
+    await advanceTo(minute(3.1));
+    expect(ticks()).toBe('1');
+    cronJob.start();
+    await advanceTo(minute(3.9));
+    expect(ticks()).toBe('1 1#2 1#3 1#4 1#5');
+  });
+
+  it('stop with a deleted interval', async () => {
+    work = fail;
+    const app = await fleet.start('a', settle(RETRIES, Interval('settle', MINUTE)));
+    await advanceTo(minute(1) + 2_000);
+    app.get(SchedulerRegistry).deleteInterval('settle');
+    await advanceTo(minute(3));
+    expect(ticks()).toBe('1');
+  });
+
+  it('of a single date go on, although its CronJob has stopped by itself', async () => {
+    work = fail;
+    await fleet.start('a', settle(RETRIES, Cron(new Date(minute(1)))));
+    await advanceTo(minute(2));
+    expect(ticks()).toBe('1 1#2 1#3');
+  });
+
+  it('wait for as long as a function of the attempt and the error says, until it ends them', async () => {
+    work = ({ tick }) => Promise.reject(new Error(tick === '1#3' ? 'declined' : 'timeout'));
+    const retryDelay = (attempt: number, error: unknown) => (error as Error).message === 'timeout' && `${attempt * 7}s`;
+    const failed = eventsOf(await fleet.start('a', settle({ retries: 9, retryDelay })), 'jobFailed');
+    await advanceTo(minute(1.9));
+    expect(runs.map(({ at }) => at - minute(1))).toEqual([0, 7_000, 21_000]);
+    expect(failed.map(({ willRetry }) => willRetry)).toEqual([true, true, false]);
+  });
+
+  it.each([() => undefined, () => 'soon', () => JSON.parse('{')])('outlast a faulty function: %s', async (delay) => {
+    work = ({ tick }) => tick === '1' && fail();
+    await fleet.start('a', settle({ retries: 1, retryDelay: delay as never }));
+    await advanceTo(minute(1.9));
+    expect(runs.map(({ at }) => at - minute(1))).toEqual([0, 10_000]);
+    expect(fleet.log[0]).toMatch(/on Report.run: the function retryDelay must return a duration or false/);
   });
 
   it('do not report a tick as late that another instance has run for longer than maxDelay', async () => {
@@ -706,6 +779,45 @@ describe('runJob()', () => {
     expect(inspect).not.toHaveBeenCalled();
   });
 
+  it.each([CATCH_UP, RETRIES])(
+    'keeps two calls behind a run that hangs, and runs all ticks, with %j',
+    async (options) => {
+      work = ({ tick }) => tick === '1' && advanceTo(minute(30.5));
+      const locks = await service();
+      let pending = 0;
+      const onTick = async () => {
+        pending += 1;
+        await locks.runJob('settle', { tick, ...options }, () => record(locks));
+        pending -= 1;
+      };
+      const tick: CronJob = CronJob.from({ cronTime: '0 * * * * *', start: true, onTick });
+      await advanceTo(minute(30.2));
+      expect(pending).toBe(2);
+      await advanceTo(minute(30.9));
+      await tick.stop();
+      expect(runs.map(({ tick }) => Number(tick))).toEqual(Array.from({ length: 30 }, (_, index) => index + 1));
+    },
+  );
+
+  it('runs each of 100 waiting dates with its own body, and no more calls wait', async () => {
+    const locks = await service();
+    const dates = Array.from({ length: 103 }, (_, index) => index);
+    const call = (index: number) =>
+      locks.runJob('settle', { tick: new Date(START + index), ...RETRIES }, () =>
+        record(locks).then(() => elapse(10, index)),
+      );
+    expect(await Promise.all(dates.map(call))).toEqual([0, undefined, undefined, ...dates.slice(3)]);
+    expect(runs).toHaveLength(103);
+  });
+
+  it.each([{}, RETRIES])('refuses a tick that is more than maxClockSkew ahead, with %j', async (options) => {
+    const locks = await service();
+    const call = (ahead: number) =>
+      locks.runJob('settle', { tick: new Date(Date.now() + ahead), ...options }, () => 'ran');
+    await expect(call(MINUTE + 1)).rejects.toThrow('"settle" is 61 s in the future');
+    expect([await call(0), await call(MINUTE)]).toEqual(['ran', 'ran']);
+  });
+
   it('refuses catchUp for a Date, which has no schedule', async () => {
     await expect((await service()).runJob('settle', { tick: new Date(), ...CATCH_UP }, fail)).rejects.toThrow(
       'catchUp needs the schedule',
@@ -760,6 +872,7 @@ describe('at start-up', () => {
     [{ catchUp: 3 }, /catchUp is 3/],
     [{ catchUp: 3_600 }, "Write '3600s' for seconds"],
     [{ retries: 3, retryDelay: 60 }, "Write '60s' for seconds"],
+    [{ retries: 1, coalesce: true }, 'Set catchUp too'],
     [{ retries: -1 }, /retries is -1/],
     [{ retryDelay: '1m' }, 'Set retries too'],
   ])('%j is refused', (options, message) => {

@@ -757,7 +757,7 @@ describe('LockService.runJob()', () => {
   });
 
   it.each([
-    [{}, /tick is undefined/],
+    [{}, /tick is missing/],
     [{ tick: new Date(NaN) }, /valid Date/],
     [{ tick: new Date(START), maxHold: '1m' }, /withoutOverlapping: true/],
   ])('refuses %j', async (options, message) => {
@@ -861,9 +861,7 @@ describe('at start-up', () => {
     const local = new Intl.DateTimeFormat().resolvedOptions().timeZone;
     expect(logged.filter((line) => line.startsWith('The job'))).toEqual([
       'The job "zoned" is declared to run at "0 3 * * *" in the time zone Asia/Tokyo.',
-      expect.stringContaining(
-        `"local" is declared to run at "0 3 * * *" in the time zone of this process, ${local}. Set timeZone`,
-      ),
+      expect.stringContaining(`"local" is declared to run at "0 3 * * *" in the time zone of this process, ${local}.`),
       'The job "periodic" is declared to run every 60000 ms.',
     ]);
   });

@@ -117,8 +117,8 @@ export class StoreClient implements LockStore {
     return { label: holder.label, fence: holder.fence, owner };
   }
 
-  forceRelease(key: string): Promise<boolean> {
-    return this.#request(`forceRelease ${key}`, () => this.server.forceRelease(key));
+  forceRelease(key: string, owner?: string): Promise<boolean> {
+    return this.#request(`forceRelease ${key}`, () => this.server.forceRelease(key, owner && this.#owner(owner).name));
   }
 
   async #acquire(owner: Owner, request: AcquireRequest): Promise<AcquireResult> {

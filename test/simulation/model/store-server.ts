@@ -113,13 +113,13 @@ export class StoreServer {
     return this.#grant(applicant, ttl);
   }
 
-  forceRelease(key: string): boolean {
-    const holders = this.holdersOf(key);
+  forceRelease(key: string, owner?: string): boolean {
+    const holders = this.holdersOf(key).filter((grant) => (owner ?? grant.owner) === grant.owner);
     for (const grant of holders) {
       grant.revoked = true;
       this.#log(grant, 'revoked');
     }
-    this.#holders = this.#holders.filter((grant) => grant.key !== key);
+    this.#holders = this.#holders.filter((grant) => !holders.includes(grant));
     this.#advance();
     return holders.length > 0;
   }

@@ -10,7 +10,7 @@ export interface ClaimMarks {
   readonly isDurable: boolean;
   /** The winner does not serve requests, and no instance that does has asked for the tick. */
   readonly isStandby: boolean;
-  /** The claim lasts for as long as its tick could be caught up on. */
+  /** The claim lasts for as long as its tick could be caught up on, or waits for an earlier one. */
   readonly isExtended: boolean;
 }
 

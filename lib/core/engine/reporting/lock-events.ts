@@ -28,8 +28,8 @@ export interface LockEventSubject {
  * - `warn`: `unavailable`, `renewalFailed`, `releaseFailed`, `nestedWait`, `storeWarning`, `jobDelayed`, `jobFailed`
  *   before a retry, most `jobSkipped`, and `contended` if a transaction is involved
  * - `log`: `storeOpened`, and the first success after an outage
- * - `debug`: any other `contended`, and `jobSkipped` if the tick was claimed or the job has already been skipped in
- *   this shutdown
+ * - `debug`: any other `contended`, and `jobSkipped` if the tick was claimed or coalesced, or the job has already been
+ *   skipped in this shutdown
  */
 export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
@@ -96,10 +96,10 @@ export interface LockEvents {
     readonly scheduledAt: number | undefined;
     /**
      * `claimed`: `holder` has claimed the tick. `overlap`: `holder` is still running the job. `late`: `maxDelay` has
-     * passed. `expired`: this tick, and maybe later ones, are older than `catchUp`. `shutdown`: the application is
-     * shutting down.
+     * passed. `expired`: this tick, and maybe later ones, are older than `catchUp`. `coalesced`: a later tick runs in
+     * place of them. `paused`: the job is paused, or its timer was stopped. `shutdown`: the application is shutting down.
      */
-    readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'shutdown';
+    readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'coalesced' | 'paused' | 'shutdown';
     readonly holder?: string | undefined;
   };
   /**

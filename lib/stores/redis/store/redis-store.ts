@@ -110,6 +110,10 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     }
   }
 
+  checkDurability(): Promise<readonly string[]> {
+    return this.lifecycle.use(({ connections }) => connections.checkDurability());
+  }
+
   abandon(key: string, owner: string): Promise<void> {
     return this.lifecycle.use(({ locks, wakeUps }) => {
       wakeUps.forget(owner);

@@ -1,8 +1,8 @@
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { section } from '../../../utils/pages.js';
+import { checkRisks, crashRisk, type EFFECT_OF_LOSS } from '../../common/data-loss.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
-import { checkRisks, crashRisk } from '../../common/data-loss.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
 import type { BatchScript } from '../client/redis-batches.js';
 import { isIoredisCluster, isNodeRedisCluster, isSentinelClient } from '../client/redis-client.js';
@@ -30,6 +30,8 @@ const SAMPLED_KEYS = 1_024;
 
 /** With their default settings, Sentinel takes over 30 s for a failover, and Cluster about 25 s. */
 const FAILOVER_TTL_MS = 70_000;
+
+type Kept = keyof typeof EFFECT_OF_LOSS;
 
 /** What one primary is set up to lose. */
 interface Findings {
@@ -124,7 +126,28 @@ export class StoreConnections {
    * @throws LockStoreError if the server is a replica, or INFO gets no reply
    */
   async check(): Promise<readonly string[]> {
-    const { driver, settings, profile } = this;
+    const probe = this.profile.nameOf('probe');
+    const findings = await this.#examineAll(this.profile.keeps);
+    await this.requests.requirePrimary(probe);
+    const warnings = this.#judge(findings);
+    await this.replicas.open?.(probe);
+    return warnings;
+  }
+
+  /** Applies the rule of records to a lock store. Returns the warnings. */
+  async checkDurability(): Promise<readonly string[]> {
+    return this.#judge(await this.#examineAll('progress of durable jobs'));
+  }
+
+  #judge(findings: readonly Findings[]): readonly string[] {
+    const { settings, profile } = this;
+    const risks = findings.flatMap((each) => each.risks);
+    const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
+    return [...checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords'), ...incidents];
+  }
+
+  #examineAll(keeps: Kept): Promise<Findings[]> {
+    const { driver, profile } = this;
     const probe = profile.nameOf('probe');
     const others = new Map<string | undefined, string>();
     for (let index = 0; driver.clustered && index < SAMPLED_KEYS; index += 1) {
@@ -132,26 +155,21 @@ export class StoreConnections {
       others.set(driver.nodeAddress?.(name), name);
     }
     others.delete(driver.nodeAddress?.(probe));
-    const findings = await Promise.all([
-      this.#examine(probe),
+    return Promise.all([
+      this.#examine(probe, keeps),
       // A cluster serves its other slots while a primary is down.
-      ...[...others.values()].map((name) => this.#examine(name).catch((): Findings => ({ risks: [], incidents: [] }))),
+      ...[...others.values()].map((name) =>
+        this.#examine(name, keeps).catch((): Findings => ({ risks: [], incidents: [] })),
+      ),
     ]);
-    await this.requests.requirePrimary(probe);
-    const risks = findings.flatMap((each) => each.risks);
-    const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
-    const warnings = checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords');
-    await this.replicas.open?.(probe);
-    return [...warnings, ...incidents];
   }
 
   /** Examines the primary that serves the key `name`. */
-  async #examine(name: string): Promise<Findings> {
-    const { keeps } = this.profile;
+  async #examine(name: string, keeps: Kept): Promise<Findings> {
     const address = this.driver.nodeAddress?.(name) ?? this.driver.address;
-    const sections = keeps === 'records' ? ['memory', 'replication', 'persistence'] : ['memory'];
+    const sections = keeps === 'locks' ? ['memory'] : ['memory', 'replication', 'persistence'];
     const info = (await Promise.all(sections.map((each) => readInfo(this.requests, name, each)))).join('\n');
-    const risks = evictionRisks(info, address, keeps);
+    const risks = keeps === this.profile.keeps ? evictionRisks(info, address, keeps) : [];
     const isOnlyCopy = infoField(info, 'aof_enabled') === '0' && infoField(info, 'connected_slaves') === '0';
     if (keeps === 'locks' || !isOnlyCopy) return { risks, incidents: [] };
     // A server that has had a replica, or has been one, counts the bytes of its writes. The count outlasts the backlog.

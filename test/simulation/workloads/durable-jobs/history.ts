@@ -1,11 +1,12 @@
-import type { Lock, LockEvents } from '../../../../lib/index.js';
+import type { JobStatus, Lock, LockEvents } from '../../../../lib/index.js';
 import { claimKey } from '../../../../lib/jobs/claims/claim.js';
+import { failureOf, MAX_FAILURES, type Failure } from '../../../../lib/jobs/durable/control.js';
 import { cursorKey, decodeCursor, type Cursor } from '../../../../lib/jobs/durable/cursor.js';
 import { tickAt } from '../../../../lib/jobs/timetable/tick.js';
 import type { Process } from '../../model/process.js';
 import type { Grant } from '../../model/store-server.js';
 import type { World } from '../../model/world.js';
-import type { Plan } from './plan.js';
+import type { Plan, PlannedOperation } from './plan.js';
 
 export const JOB_KEY = 'job';
 
@@ -37,6 +38,8 @@ export class History {
   readonly fired: TickEvent[] = [];
   readonly runs: Run[] = [];
   readonly reports: Report[] = [];
+  readonly operations: { kind: PlannedOperation['kind']; sentAt: number; confirmedAt: number }[] = [];
+  finalStatus: JobStatus | undefined;
   /** The processes that have lost a lock. */
   readonly losers = new Set<Process>();
   readonly #plainProcesses = new Set<string>();
@@ -46,8 +49,24 @@ export class History {
     readonly world: World,
   ) {}
 
+  /** The runs that the cursor has granted. */
   get durableRuns(): Run[] {
-    return this.runs.filter(({ isPlain }) => !isPlain);
+    const { reruns } = this;
+    return this.runs.filter((run) => !run.isPlain && !reruns.includes(run));
+  }
+
+  get reruns(): Run[] {
+    const started = this.failures.filter(({ rerun }) => rerun === 'running');
+    return this.runs.filter(
+      (run) => !run.isPlain && started.some(({ tick, attempt }) => tick === run.tick && attempt === run.attempt),
+    );
+  }
+
+  /** Every version of every listed tick. */
+  get failures(): Failure[] {
+    const keys = new Set(Array.from({ length: MAX_FAILURES }, (_, slot) => failureOf(JOB_KEY, slot).key));
+    const { decode } = failureOf(JOB_KEY, 0);
+    return this.world.server.grants.filter(({ key }) => keys.has(key)).map(({ label }) => decode(label)!);
   }
 
   /** Every version of the cursor, in the order of the writes. */

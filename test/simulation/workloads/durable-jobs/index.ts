@@ -6,12 +6,13 @@ import { findViolation, type Workload } from '../workload.js';
 import { FakeCronJob } from './cron-job.js';
 import { History, JOB_KEY, type Run } from './history.js';
 import { INVARIANTS } from './invariants.js';
+import { operate } from './operator.js';
 import { MAX_CLOCK_SKEW_MS, plans, PROCESSES, ticksOf, type Plan, type PlannedInstance } from './plan.js';
 
 const SHUTDOWN_TIMEOUT_MS = 1_000;
 const PLANNED_FAILURE = new Error('planned failure');
 
-/** One job with `catchUp`, `retries` or both, on processes that come and go. */
+/** One job with `catchUp`, `retries` or both, on processes that come and go, and an operator. */
 export const durableJobWorkloads = plans.map((plan): Workload => {
   const workload: Workload = (world) => {
     const history = new History(plan, world);
@@ -22,6 +23,7 @@ export const durableJobWorkloads = plans.map((plan): Workload => {
       const instance = { ...drawn, isPlain, uptime: isLast ? Infinity : drawn.uptime };
       world.spawn(`instance ${index}`, () => live(world.process(index), instance, history));
     }
+    if (plan.operations.length > 0) world.spawn('operator', () => operate(history));
     return {
       afterStep: () => undefined,
       atEnd: () => findViolation(INVARIANTS, history),
@@ -78,12 +80,13 @@ async function live(process: Process, instance: PlannedInstance, history: Histor
 }
 
 function optionsOf({ durable, maxDelay, overlap }: Plan, isPlain: boolean): Omit<RunJobOptions, 'tick'> {
-  const { catchUp, retries, retryDelay } = isPlain ? ({} as Plan['durable']) : durable;
+  const { catchUp, coalesce, retries, retryDelay } = isPlain ? ({} as Plan['durable']) : durable;
   return {
     ...overlap,
     maxDelay,
     maxClockSkew: MAX_CLOCK_SKEW_MS,
     ...(catchUp !== undefined && { catchUp: `${catchUp}ms` }),
+    ...(coalesce && { coalesce }),
     ...(retries !== undefined && { retries, retryDelay: `${retryDelay!}ms` }),
   };
 }

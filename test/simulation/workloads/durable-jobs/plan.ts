@@ -23,11 +23,24 @@ export interface PlannedRun {
   readonly crashes: boolean;
 }
 
+export interface PlannedOperation {
+  /** `rerun` asks for every tick that is listed. */
+  readonly kind: 'pause' | 'resume' | 'rerun';
+  /** The time since the previous operation. */
+  readonly after: number;
+  readonly process: number;
+}
+
 /** All times are in milliseconds. */
 export interface Plan {
   /** Whole seconds, as in a cron expression. */
   readonly period: number;
-  readonly durable: { readonly catchUp?: number; readonly retries?: number; readonly retryDelay?: number };
+  readonly durable: {
+    readonly catchUp?: number;
+    readonly coalesce?: true;
+    readonly retries?: number;
+    readonly retryDelay?: number;
+  };
   readonly maxDelay: number;
   readonly overlap: { readonly withoutOverlapping?: true; readonly maxHold?: number };
   /** The lease time of the lock of a run. */
@@ -37,6 +50,8 @@ export interface Plan {
   readonly instances: readonly PlannedInstance[];
   /** The behaviour of successive runs, which repeats. */
   readonly runs: readonly PlannedRun[];
+  /** Unless there is none, the job is resumed after the faults, and its failed ticks are rerun at the end. */
+  readonly operations: readonly PlannedOperation[];
 }
 
 // The longest outlasts every backlog.
@@ -57,9 +72,20 @@ const runs = fc.record<PlannedRun>({
   crashes: fc.nat(19).map((value) => value === 19),
 });
 
+const operations = fc.record<PlannedOperation>({
+  kind: fc.constantFrom('pause', 'resume', 'rerun'),
+  after: fc.constantFrom(0, 1_003, 2_000, 3_500),
+  process: fc.nat(PROCESSES - 1),
+});
+
 export const plans = fc.record<Plan>({
   period: fc.constantFrom(1_000, 3_000),
-  durable: fc.oneof(fc.record({ catchUp }), fc.record(retries), fc.record({ catchUp, ...retries })),
+  durable: fc.oneof(
+    fc.record({ catchUp }),
+    fc.record(retries),
+    fc.record({ catchUp, ...retries }),
+    fc.record({ catchUp, coalesce: fc.constant(true as const), ...retries }),
+  ),
   // The short ones let claims expire while other processes are still paused or cut off.
   maxDelay: fc.constantFrom(14_000, 3_000, 1_000),
   overlap: fc.constantFrom({}, {}, { withoutOverlapping: true }, { withoutOverlapping: true, maxHold: 2_000 }),
@@ -67,6 +93,7 @@ export const plans = fc.record<Plan>({
   isMixed: fc.boolean(),
   instances: fc.array(instances, { minLength: PROCESSES, maxLength: PROCESSES }),
   runs: fc.array(runs, { minLength: 1, maxLength: 7 }),
+  operations: fc.oneof(fc.constant([]), fc.array(operations, { minLength: 1, maxLength: 4 })),
 });
 
 export function ticksOf({ period }: Plan): number[] {

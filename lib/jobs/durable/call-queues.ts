@@ -1,0 +1,59 @@
+import type { DurableCall } from './durable-call.js';
+
+/** Without a schedule, each call may have a body for its own tick, so it is kept as long as memory allows. */
+const MAX_WAITING_DATES = 100;
+
+interface Waiter {
+  readonly call: DurableCall<unknown>;
+  /** Set once the call waits. `false` means that a later call has taken over. */
+  wake?: (hasTurn: boolean) => void;
+}
+
+/**
+ * Lets the calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. A call
+ * that waits leaves its tick to the next one, so a run that hangs does not pile them up.
+ */
+export class CallQueues {
+  readonly #queues = new Map<string, Waiter[]>();
+
+  has(id: string): boolean {
+    return this.#queues.has(id);
+  }
+
+  async run<T>(id: string, call: DurableCall<T>): Promise<T | undefined> {
+    const queue = this.#queues.getOrInsert(id, []);
+    const waiter: Waiter = { call };
+    const isFirst = queue.push(waiter) === 1;
+    try {
+      if (!(await call.announce(isFirst))) return undefined;
+      if (queue[0] !== waiter) {
+        const turn = new Promise<boolean>((resolve) => (waiter.wake = resolve));
+        shorten(queue, call.request.timetable ? 1 : MAX_WAITING_DATES);
+        if (!(await turn)) return undefined;
+      }
+      return await call.finish(() => successorOf(queue, 0) !== undefined);
+    } finally {
+      if (queue.includes(waiter)) {
+        queue.splice(queue.indexOf(waiter), 1);
+        if (queue[0] === undefined) this.#queues.delete(id);
+        else queue[0].wake?.(true);
+      }
+    }
+  }
+}
+
+function shorten(queue: Waiter[], maxWaiting: number): void {
+  for (let oldest; queue.length > 1 + maxWaiting && (oldest = queue[1])?.wake;) {
+    const successor = successorOf(queue, 1);
+    if (successor === undefined) return;
+    successor.call.takeOver(oldest.call);
+    queue.splice(1, 1);
+    oldest.wake(false);
+  }
+}
+
+/** Returns the next call that reaches at least as far as the one at `index`. */
+function successorOf(queue: readonly Waiter[], index: number): Waiter | undefined {
+  const horizon = queue[index]?.call.request.horizon ?? Infinity;
+  return queue.find(({ call }, position) => position > index && call.request.horizon >= horizon);
+}

@@ -1,0 +1,85 @@
+// What operators see and set of a durable job. Releases before 0.3.0 rewrite the cursor, so none of it is in there.
+import { inspect } from 'node:util';
+import { detailOf } from '../../core/errors/index.js';
+import { canonicalKey, CLAIM_PREFIX } from '../../core/keys/index.js';
+import { printable } from '../../utils/printable.js';
+import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
+
+/** No job's key can start with a placeholder, so these prefixes match no claim and no cursor. */
+export const CONTROL_PREFIX = `${CLAIM_PREFIX}<control>:`;
+const FAILURE_PREFIX = `${CLAIM_PREFIX}<failure>:`;
+
+export const MAX_FAILURES = 50;
+const MAX_ERROR_LENGTH = 300;
+const MAX_INSTANCE_LENGTH = 64;
+
+const DAY_MS = 86_400_000;
+const RETENTION_MS = 30 * DAY_MS;
+const INDEFINITELY_MS = 100 * 365 * DAY_MS;
+
+/** The one value that an instance reads to learn whether an operator wants anything. Most jobs have none. */
+export interface Control {
+  /** Since when the job is paused, in ms since the epoch. */
+  readonly paused?: number | undefined;
+  /** How many slots of the list of failures may be in use. */
+  readonly slots: number;
+  /** Set while one of them has a `rerun`. */
+  readonly rerun?: true | undefined;
+}
+
+/** A tick that has not succeeded. */
+export interface Failure {
+  readonly tick: number;
+  /** The number of its runs. */
+  readonly attempt: number;
+  readonly state: 'failed' | 'expired';
+  /** `running` also remains after a crash, which only the job's lock reveals. */
+  readonly rerun?: 'requested' | 'running' | undefined;
+  readonly instance: string;
+  /** Empty if the tick has never run. */
+  readonly error: string;
+}
+
+export const needsAttention = (control: Control | undefined): control is Control =>
+  control !== undefined && (control.paused !== undefined || control.slots > 0);
+
+export const isControlKey = (key: string): boolean => key.startsWith(CONTROL_PREFIX) || key.startsWith(FAILURE_PREFIX);
+
+const CONTROL: Omit<Place<Control>, 'key'> = {
+  encode: (control) => encodeLabel(control, ''),
+  decode: (label) => decodeLabel<Control>(label)?.fields,
+  ttl: ({ paused, slots, rerun }) => (paused !== undefined || rerun ? INDEFINITELY_MS : slots ? RETENTION_MS : 1_000),
+};
+
+const FAILURE: Omit<Place<Failure>, 'key'> = {
+  encode: ({ instance, error, ...fields }) =>
+    encodeLabel(fields, `${bounded(instance, MAX_INSTANCE_LENGTH)}\t${error}`),
+  decode(label) {
+    const found = decodeLabel<Failure>(label);
+    const [instance = '', error = ''] = found?.text.split('\t') ?? [];
+    return found && { ...found.fields, instance, error };
+  },
+  ttl: ({ rerun }) => (rerun ? INDEFINITELY_MS : RETENTION_MS),
+};
+
+export function controlOf(jobKey: string): Place<Control> {
+  return { key: CONTROL_PREFIX + canonicalKey(jobKey), ...CONTROL };
+}
+
+export function failureOf(jobKey: string, slot: number): Place<Failure> {
+  return { key: `${FAILURE_PREFIX}${canonicalKey(jobKey)}:${slot}`, ...FAILURE };
+}
+
+/** The latest attempt that was to be retried. It is listed if that retry expires, which can be noticed much later. */
+export function lastAttemptOf(jobKey: string): Place<Failure> {
+  return { key: `${FAILURE_PREFIX}${canonicalKey(jobKey)}:retry`, ...FAILURE, ttl: () => 3 * RETENTION_MS };
+}
+
+export function errorText(error: unknown): string {
+  return bounded(error instanceof Error || Error.isError(error) ? detailOf(error) : inspect(error), MAX_ERROR_LENGTH);
+}
+
+/** PostgreSQL refuses a NUL, and half of a surrogate pair is no text. */
+function bounded(text: string, length: number): string {
+  return printable(text.slice(0, length)).slice(0, length).toWellFormed();
+}

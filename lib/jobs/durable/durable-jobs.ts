@@ -1,0 +1,75 @@
+import type { Backend } from '../../core/engine/backend/backend.js';
+import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { sleep } from '../../utils/clock.js';
+import { ForgetfulMap } from '../../utils/forgetful-map.js';
+import type { HeadStart } from '../claims/head-start.js';
+import { describeJob, MAX_REMEMBERED_JOBS } from '../claims/job-run.js';
+import { CallQueues } from './call-queues.js';
+import type { ControlWatch } from './control-watch.js';
+import { needsAttention, type Control } from './control.js';
+import type { Cursor } from './cursor.js';
+import { DurableCall } from './durable-call.js';
+import { DurableProgress, type DurableContext, type DurableRequest } from './durable-progress.js';
+import { JobControls } from './job-controls.js';
+import { rerunTicks } from './rerun.js';
+
+const REFRESH_INTERVAL_MS = 60_000;
+
+/** Runs the durable jobs of one application: their ticks, and what operators ask for in between. */
+export class DurableJobs implements DurableContext {
+  readonly lastFinished = new ForgetfulMap<string, Cursor>(MAX_REMEMBERED_JOBS);
+  readonly calls = new CallQueues();
+  readonly #rerunning = new Set<string>();
+
+  constructor(
+    readonly runtime: LockRuntime,
+    readonly wallClock: () => number,
+    readonly headStart: HeadStart,
+    readonly controlWatch: ControlWatch,
+  ) {}
+
+  run<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
+    const progress = new DurableProgress(this, backend, request);
+    return this.runtime.engine.tasks.run(describeJob(request.job), (isInterrupted) =>
+      this.calls.run(progress.id, new DurableCall(progress, isInterrupted)),
+    );
+  }
+
+  /**
+   * Reads the cursor now and then, and once more at the shutdown. If the store has lost it, that creates it again before
+   * the next tick, which could otherwise be missed without a trace. Never rejects.
+   *
+   * @param atOnce whether to begin with a read, because no call has created the cursor
+   */
+  async keepCursor(backend: Backend, request: DurableRequest<unknown>, atOnce: boolean): Promise<void> {
+    const { clock, shutdown, tasks } = this.runtime.engine;
+    for (let isDue = atOnce; !shutdown.announced.aborted; isDue = false) {
+      if (!isDue) await sleep(clock, REFRESH_INTERVAL_MS, { keepAlive: false, until: shutdown.announced });
+      const progress = new DurableProgress(this, backend, request);
+      // The next tick reports a failure.
+      await tasks.run(describeJob(progress.job), () => progress.refresh()).catch(() => undefined);
+    }
+  }
+
+  /** The watch repeats the request without its tick, so it runs no tick that the application has not reached. */
+  onControl({ id, backend, request }: DurableProgress<unknown>, control: Control | undefined): void {
+    const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined }, control?.paused);
+    this.controlWatch.set(id, request.horizon, needsAttention(control) && !request.isStopped() ? look : undefined);
+  }
+
+  async #look(backend: Backend, request: DurableRequest<unknown>, pausedSince: number | undefined): Promise<void> {
+    const { events, tasks } = this.runtime.engine;
+    const progress = new DurableProgress(this, backend, request);
+    const control = await new JobControls(progress.storedUntil(() => true)).read();
+    this.onControl(progress, control);
+    if (progress.isHalted || control?.paused !== undefined) return;
+    const report = (error: unknown) => void (progress.isStopping || events.onError?.(error, 'job'));
+    if (pausedSince !== undefined) this.run(backend, request).catch(report);
+    if (!control?.rerun || this.#rerunning.has(progress.id)) return;
+    this.#rerunning.add(progress.id);
+    void tasks
+      .run(describeJob(request.job), (isInterrupted) => rerunTicks(progress, isInterrupted))
+      .catch(report)
+      .finally(() => this.#rerunning.delete(progress.id));
+  }
+}

@@ -1,0 +1,33 @@
+import { runtimeRefOf } from '../../nest/runtime-ref.js';
+import { inBackground } from '../../utils/async-context.js';
+import { JobRunner } from '../job-runner.js';
+import type { ScheduledMethod } from './scheduler.js';
+
+/** `cron` does not tell when a job is started. */
+const POLL_MS = 1_000;
+
+/**
+ * Lets durable jobs run what earlier ticks have left whenever their timer starts: at the start-up, after an
+ * `initialDelay`, or after the application has stopped it. Returns a function that ends that.
+ */
+export function catchUpOnStart(methods: readonly ScheduledMethod[], onError: (error: unknown) => void): () => void {
+  const startedAt = Date.now();
+  const watched = methods
+    .filter(({ job }) => job === undefined || job.durable !== undefined)
+    .map((method) => ({ method, wasRunning: false, hasStarted: false }));
+  const look = (): void => {
+    for (const each of watched) {
+      const { instance, job, schedule } = each.method;
+      const { isRunning, isDelayed } = schedule;
+      const runtime = job && !each.hasStarted && (isRunning || isDelayed) && runtimeRefOf(instance, job.name).current;
+      if (runtime) JobRunner.of(runtime).keepCursor(job.settingsFor(instance), schedule.timetable, !isRunning);
+      each.hasStarted ||= isRunning || isDelayed;
+      if (isRunning && !each.wasRunning)
+        each.method.run({ tick: undefined, since: isDelayed ? startedAt : undefined }).catch(onError);
+      each.wasRunning = isRunning;
+    }
+  };
+  look();
+  const timer = watched.length > 0 ? inBackground(() => setInterval(look, POLL_MS).unref()) : undefined;
+  return () => clearInterval(timer);
+}
