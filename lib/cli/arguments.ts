@@ -10,6 +10,10 @@ export const USAGE = `Usage: nestjs-distributed-lock <command> [options]
 Commands:
   list [PREFIX]   list the held keys and their holders. PREFIX can end with *
   jobs            list the jobs whose last tick is still claimed, and the last success and backlog of durable jobs
+  failures [KEY]  list the failed and expired ticks of durable jobs, with their errors
+  rerun KEY       let the application run a failed tick again. Needs --tick
+  pause KEY       keep all instances from starting the runs of a durable job
+  resume KEY      end that pause
   inspect KEY     show the holder of a key
   release KEY     force-release a key, after confirmation
   record KEY      show the idempotency record of a key
@@ -21,8 +25,9 @@ Options:
                   etcds://host:port (TLS), zookeeper://host:port
                   Default: the environment variable LOCK_URL
   --options JSON  the application's other store options, such as '{"prefix":"shop"}' or '{"table":"locks"}'
-  --limit N       list: the maximum number of keys. Default 100
-  --json          list, jobs, inspect, record: print JSON, for scripts
+  --limit N       list, failures: the maximum number of keys. Default 100
+  --tick TIME     rerun: the tick, as failures prints it, or in milliseconds since the epoch
+  --json          list, jobs, failures, inspect, record: print JSON, for scripts
   --yes           release, forget: skip the confirmation
   --version       show the version of the package
   --help          show this help
@@ -44,6 +49,7 @@ const OPTIONS = {
   url: { type: 'string' },
   options: { type: 'string', default: '{}' },
   limit: { type: 'string', default: '100' },
+  tick: { type: 'string' },
   json: { type: 'boolean', default: false },
   yes: { type: 'boolean', default: false },
   operation: { type: 'string' },
@@ -59,6 +65,10 @@ const OPTIONS = {
 const OPTIONS_BY_COMMAND = {
   list: ['url', 'options', 'limit', 'json'],
   jobs: ['url', 'options', 'json'],
+  failures: ['url', 'options', 'limit', 'json'],
+  rerun: ['url', 'options', 'tick'],
+  pause: ['url', 'options'],
+  resume: ['url', 'options'],
   inspect: ['url', 'options', 'json'],
   release: ['url', 'options', 'yes'],
   record: ['url', 'options', 'operation', 'scope', 'json'],
@@ -87,7 +97,7 @@ export function commandIn({ positionals, tokens }: Arguments): { command: Comman
   if (command === undefined) throw new UsageError('Specify a command.');
   if (!isCommand(command)) throw new UsageError(`There is no command ${quoted(command)}.`);
   if (command === 'jobs' && key !== '') throw new UsageError(`jobs takes no argument, but ${quoted(key)} follows it.`);
-  if (['inspect', 'release', 'record', 'forget'].includes(command) && key === '')
+  if (!['list', 'jobs', 'failures', 'schema'].includes(command) && key === '')
     throw new UsageError(`Specify the key: ${command} KEY.`);
   checkLength(key, 'the argument', command);
   if (extra !== undefined) {
@@ -114,6 +124,19 @@ export function limitIn(text: string): number {
   const limit = Number(text);
   if (Number.isSafeInteger(limit) && limit >= 1) return limit;
   throw new UsageError(`--limit is ${text}, but must be a positive integer.`);
+}
+
+export function tickIn(text: string | undefined): number {
+  if (text === undefined) throw new UsageError('Specify the tick, as failures prints it: rerun KEY --tick TIME.');
+  try {
+    return (
+      /^\s*\d+\s*$/.test(text)
+        ? Temporal.Instant.fromEpochMilliseconds(Number(text))
+        : Temporal.Instant.from(text.trim())
+    ).epochMilliseconds;
+  } catch {
+    throw new UsageError(`--tick is ${quoted(text)}, but must be a time with its zone, such as 2030-01-01T03:00:00Z.`);
+  }
 }
 
 export function optionsIn(text: string): object {

@@ -1,6 +1,7 @@
 // The command `jobs`. A store has the recent claims, and the cursors of durable jobs, but no schedules.
 import { canonicalKey, CLAIM_PREFIX } from '../core/keys/index.js';
 import { parseClaimKey } from '../jobs/claims/claim.js';
+import { controlOf, isControlKey } from '../jobs/durable/control.js';
 import { isCursorKey } from '../jobs/durable/cursor.js';
 import { progressOf, type JobProgress } from '../jobs/durable/job-inspection.js';
 import type { LockService } from '../lock.service.js';
@@ -16,6 +17,7 @@ interface JobRow {
   /** Only a durable job has the following. */
   readonly state?: JobProgress['state'];
   readonly attempt?: number;
+  readonly pausedAt?: string | null;
   readonly lastSuccess?: string | null;
   readonly backlogSince?: string | null;
   /** Whether the tick of `backlogSince` is older than `catchUp`, so that at most later ones will run. */
@@ -28,7 +30,10 @@ export async function jobsCommand(locks: LockService, asJson: boolean): Promise<
   const found = await runtime.engine.admin.list(backend, { prefix: CLAIM_PREFIX, limit: MAX_CLAIMS });
   if (found.length === MAX_CLAIMS)
     console.error(`Only ${MAX_CLAIMS} claims were read, so jobs and ticks may be missing.`);
-  const entries = found.map(({ key, label }) => ({ ...parseClaimKey(key), label, isCursor: isCursorKey(key) }));
+  const labels = new Map(found.map(({ key, label }) => [key, label]));
+  const entries = found
+    .filter(({ key }) => !isControlKey(key))
+    .map(({ key, label }) => ({ ...parseClaimKey(key), label, isCursor: isCursorKey(key) }));
   const claims = entries.filter(({ isCursor }) => !isCursor).sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
   // The newest claim of a job stands for it, unless it is durable.
   const byJob = new Map<string, JobRow>();
@@ -41,7 +46,9 @@ export async function jobsCommand(locks: LockService, asJson: boolean): Promise<
     // Unlike a cursor, a claim has the key as the application spells it.
     const key = byJob.get(jobKey)?.job ?? jobKey;
     const progress = await progressOf(runtime, { key, backend, claimed: ticksByJob.get(key) ?? [] });
-    if (progress !== undefined) byJob.set(jobKey, durableRow(key, progress));
+    const control = controlOf(key);
+    const pausedAt = iso(control.decode(labels.get(control.key))?.paused);
+    if (progress !== undefined) byJob.set(jobKey, { ...durableRow(key, progress), pausedAt });
   }
   const rows = [...byJob.values()].sort((a, b) => (a.job < b.job ? -1 : 1));
   if (asJson) return print(json(rows));
@@ -70,13 +77,14 @@ function cellsOf({
   instance,
   state,
   attempt,
+  pausedAt,
   lastSuccess,
   backlogSince,
   backlogExpired,
 }: JobRow): string[] {
   const cells = [printable(job), lastTick ?? '-', printable(instance ?? '-')];
   if (state === undefined) return cells;
-  const outcome = state === 'new' ? state : `${state} (attempt ${attempt})`;
+  const outcome = (pausedAt ? 'paused, ' : '') + (attempt ? `${state} (attempt ${attempt})` : state);
   const backlog = backlogSince ? `since ${backlogSince}${backlogExpired ? ' (older than catchUp)' : ''}` : 'none';
   return [...cells, outcome, lastSuccess ?? '-', backlog];
 }

@@ -1,4 +1,4 @@
-// The commands that read a lock store: `list`, `inspect` and `release`. `jobs` has a file of its own.
+// The commands that read a lock store: `list`, `inspect` and `release`. Those for jobs have files of their own.
 import {
   holdersOf,
   modeOf,
@@ -23,6 +23,7 @@ import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 import { explainOpenError } from './error-messages.js';
+import { operateJob, type JobOperation } from './job-operations.js';
 import { jobsCommand } from './jobs-command.js';
 import { aligned, json, nothingFound, print, prompt, quoted, refusePattern } from './terminal.js';
 
@@ -30,11 +31,12 @@ interface Options {
   readonly limit: number;
   readonly json: boolean;
   readonly yes: boolean;
+  readonly tick?: string | undefined;
 }
 
 /** Returns the exit status: 0 for success, 1 if the key is free or was not released. */
 export async function lockCommand(
-  command: 'list' | 'jobs' | 'inspect' | 'release',
+  command: 'list' | 'jobs' | 'inspect' | 'release' | JobOperation,
   store: LockStore,
   key: string,
   options: Options,
@@ -43,6 +45,7 @@ export async function lockCommand(
   try {
     if (command === 'list') return await list(locks, { prefix: key, limit: options.limit }, options.json);
     if (command === 'jobs') return await jobsCommand(locks, options.json);
+    if (command !== 'inspect' && command !== 'release') return await operateJob(locks, command, key, options);
     const found = await inspect(locks, key);
     if (found === undefined) {
       await refuseOtherSpelling(locks, command, key);

@@ -17,6 +17,7 @@ export interface LockInspectorOptions {
    * While keys are hidden, a lock without a known template is shown as an opaque hash. So are names that are supplied
    * at run time, such as the key of a `campaign()` or a `runJob()`, or a `template` without a placeholder. The search
    * takes the start of a template or a complete key, and neither it nor the order of the rows reveals a part of a key.
+   * The errors of a job's failed ticks are hidden too.
    *
    * The page never shows owner tokens, or the addresses and passwords of stores.
    *

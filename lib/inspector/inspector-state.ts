@@ -5,6 +5,7 @@ import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../jobs/durable/job-inspection.js';
+import type { JobStatus } from '../jobs/job-operations.js';
 import type { LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 
@@ -97,6 +98,8 @@ export interface ShownJob {
   readonly running?: ShownHolder | null;
   /** Set only for durable jobs. */
   readonly progress?: JobProgress;
+  /** Set only for durable jobs. While keys are hidden, so are the errors of the failed ticks. */
+  readonly status?: Omit<JobStatus, 'key'> & { readonly isKeyHidden: boolean };
 }
 
 /**

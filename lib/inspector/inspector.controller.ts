@@ -6,7 +6,8 @@ import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
 import type { InspectorGuard } from './inspector-options.js';
 import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
-import { LockReleases, type ReleaseOutcome, type ReleaseRequest } from './lock-releases.js';
+import { JOB_ACTIONS, JobRequests, type JobOutcome, type JobRequest } from './job-requests.js';
+import { isKey, LockReleases, type ReleaseOutcome, type ReleaseRequest } from './lock-releases.js';
 import { PAGE_FILES } from './page-files.generated.js';
 
 /** The fields common to Express and Fastify requests. */
@@ -41,7 +42,9 @@ const TYPES = {
   svg: 'image/svg+xml',
 } as const;
 
-const STATUSES: Record<ReleaseOutcome, number> = {
+const STATUSES: Record<ReleaseOutcome | JobOutcome, number> = {
+  done: 200,
+  missing: 404,
   released: 200,
   partly: 200,
   ended: 200,
@@ -60,6 +63,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
       @Inject(InspectorService) private readonly inspector: InspectorService,
       @Inject(LockReleases) private readonly releases: LockReleases,
+      @Inject(JobRequests) private readonly jobs: JobRequests,
     ) {}
 
     /** {@link routePage} sets its paths. */
@@ -89,18 +93,33 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     }
 
     @Post('release')
-    async release(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
-      const [status, body] = await this.tryRelease(request);
-      this.send(response, status, 'json', body);
+    release(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
+      return this.act(request, response, '{ store, key, acquisitions }', (body, by) => {
+        const wanted = readReleaseRequest(body, this.inspector.stores);
+        return wanted && this.releases.release(wanted, by);
+      });
     }
 
-    private async tryRelease(request: HttpRequest): Promise<[status: number, body: object]> {
-      if (!isSameOrigin(request.headers)) return [403, { outcome: 'cross-origin' }];
-      const wanted = readReleaseRequest(await jsonBody(request), this.inspector.stores);
-      if (wanted === undefined) return [400, { message: 'Send JSON of the form { store, key, acquisitions }.' }];
-      const outcome = await this.releases.release(wanted, senderOf(request));
+    @Post('job')
+    job(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
+      return this.act(request, response, '{ action, store, key, tick }', (body, by) => {
+        const wanted = readJobRequest(body, this.inspector.stores);
+        return wanted && this.jobs.handle(wanted, by);
+      });
+    }
+
+    /** @param handle returns `undefined` if the body does not have the form */
+    private async act(
+      request: HttpRequest,
+      response: unknown,
+      form: string,
+      handle: (body: unknown, by: string) => Promise<ReleaseOutcome | JobOutcome> | undefined,
+    ): Promise<void> {
+      if (!isSameOrigin(request.headers)) return this.send(response, 403, 'json', { outcome: 'cross-origin' });
+      const outcome = await handle(await jsonBody(request), senderOf(request));
+      if (outcome === undefined) return this.send(response, 400, 'json', { message: `Send JSON of the form ${form}.` });
       this.inspector.refresh();
-      return [STATUSES[outcome], { outcome }];
+      this.send(response, STATUSES[outcome], 'json', { outcome });
     }
 
     /** Writes the response directly, because the application's interceptors may transform return values. */
@@ -165,6 +184,18 @@ function readReleaseRequest(body: unknown, stores: readonly StoreName[]): Releas
   if (Object.keys(unknown).length > 0) return undefined;
   if (!isOneOf(namesOf(stores), store) || !isString(key) || key === '') return undefined;
   return Array.isArray(acquisitions) && acquisitions.every(isString) ? { store, key, acquisitions } : undefined;
+}
+
+/** Returns `undefined` if the body is invalid. */
+function readJobRequest(body: unknown, stores: readonly StoreName[]): JobRequest | undefined {
+  if (!isObject(body)) return undefined;
+  const { action, store, key, tick, ...unknown } = body;
+  if (Object.keys(unknown).length > 0 || !isOneOf(JOB_ACTIONS, action) || !isOneOf(namesOf(stores), store))
+    return undefined;
+  const hasValidTick = action === 'rerun' ? typeof tick === 'number' : tick === undefined;
+  return isString(key) && isKey(key) && hasValidTick
+    ? { action, store, key, tick: tick as number | undefined }
+    : undefined;
 }
 
 const namesOf = (stores: readonly StoreName[]): string[] => stores.map(({ name }) => name);

@@ -16,6 +16,7 @@ import {
 import { inspectorController, routePage } from './inspector.controller.js';
 import { InspectorService } from './inspector.service.js';
 import { JobHistory } from './job-history.js';
+import { JobRequests } from './job-requests.js';
 import { LockReleases } from './lock-releases.js';
 import { RecentEvents } from './recent-events.js';
 
@@ -51,27 +52,28 @@ const ConfigurableModule: Type<object> & {
 } = definition.ConfigurableModuleClass;
 
 /**
- * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock.
- * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module. It works on
- * Express, Fastify and `@nestjs/platform-node`.
+ * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock,
+ * and pause, resume or rerun a durable job. Import
+ * `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module. It works on Express,
+ * Fastify and `@nestjs/platform-node`.
  *
  * The page lists up to 10,000 locks, 100 at a time. A search prefix can end with `*`. If the store cannot list its
  * keys, as with Redlock, enter a complete key. A key with invisible characters is shown as a JSON string, and any key
  * can be typed in that form. If a refresh fails, the last rows stay in grey, and cannot be released.
  *
- * It lists the jobs that the serving instance schedules, up to 100 jobs of `runJob()`, and up to 100 elections of
- * `campaign()`. The claim of a job cannot be released. A backlog is counted up to 100 ticks, and is only a minimum if
- * the instance does not know the job's schedule. Locks whose template is missing, hidden, or beyond the first 200 in a
- * minute are counted as "Other locks".
+ * It lists the jobs that the serving instance schedules, up to 100 jobs of `runJob()`, up to 100 others of the selected
+ * store that are paused or have failed ticks, and up to 100 elections of `campaign()`. The claim of a job cannot be
+ * released. A backlog is counted up to 100 ticks, and is only a minimum if the instance does not know the job's
+ * schedule. Locks whose template is missing, hidden, or beyond the first 200 in a minute are counted as "Other locks".
  *
- * A refresh lists the store once, which on Redis is one `SCAN` of the database, and reads the progress and the backlog
- * of each durable job. Each instance caches the results for at least a second, so more viewers add little load.
+ * A refresh lists the store twice, which on Redis is two `SCAN`s of the database, and reads the state of each durable
+ * job. Each instance caches the results for at least a second, so more viewers add little load.
  *
  * A release has the effects of `LockService.forceRelease()`, but evicts only the holders that its row showed.
  *
  * @experimental It can change in any release.
  */
-@Module({ providers: [InspectorService, LockReleases, DeclaredLocks, JobHistory, RecentEvents] })
+@Module({ providers: [InspectorService, LockReleases, JobRequests, DeclaredLocks, JobHistory, RecentEvents] })
 export class LockInspectorModule extends ConfigurableModule {
   @Inject(HttpAdapterHost) private readonly host!: HttpAdapterHost;
   @Inject(CONTROLLER) private readonly controller!: Type;

@@ -5,6 +5,7 @@ import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
+import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
@@ -22,12 +23,13 @@ import {
   type ShownStore,
   type Unavailable,
 } from './inspector-state.js';
-import { JobHistory } from './job-history.js';
+import { JobHistory, type JobState } from './job-history.js';
 import { isKey } from './lock-releases.js';
 import { MINUTES, RecentEvents } from './recent-events.js';
 import { Snapshots, type Snapshot } from './snapshots.js';
 
 const MAX_LISTED_LOCKS = 10_000;
+const MAX_TROUBLED_JOBS = 100;
 const PAGE_SIZE = 100;
 
 type Compare = (a: HeldLock, b: HeldLock) => number;
@@ -84,7 +86,7 @@ export class InspectorService {
     const parts = await Promise.all([
       unlessUnavailable(this.page(request)),
       unlessUnavailable(this.snapshots.get('leaders', () => this.leaders())),
-      unlessUnavailable(this.snapshots.get('jobs', () => this.jobs())),
+      unlessUnavailable(this.snapshots.get(`jobs of ${request.store}`, () => this.jobs(request.store))),
     ]);
     const [{ value: locks }, { value: leaders }, { value: jobs }] = parts;
     const age = performance.now() - Math.min(...parts.map(({ readAt }) => readAt));
@@ -93,7 +95,8 @@ export class InspectorService {
     const keys = this.settings.showKeys;
     const recent = this.events.recent();
     const moreLeaders = this.declared.moreElections;
-    const moreJobs = this.history.isTruncated;
+    const unknown = Array.isArray(jobs) ? jobs.length - this.history.list().length : 0;
+    const moreJobs = this.history.isTruncated || unknown >= MAX_TROUBLED_JOBS;
     return { instance, keys, stores, age, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
   }
 
@@ -179,22 +182,37 @@ export class InspectorService {
     return Promise.all(leaders);
   }
 
-  private jobs(): Promise<ShownJob[]> {
+  /** @param searched the store in which to look for jobs that this instance does not know */
+  private async jobs(searched: string): Promise<ShownJob[]> {
     const { runtime } = this.locks;
-    const jobs = this.history.list().map(async ({ key, store, job, timetable, lastTick, nextTick }) => {
+    const known = this.history.list();
+    // The list of locks reports a store that fails, or cannot list.
+    const troubled = await listJobs(runtime, { prefix: '', limit: MAX_TROUBLED_JOBS, store: searched }).catch(() => []);
+    const others = troubled.filter(({ key }) => !known.some((job) => canonicalKey(job.key) === key));
+    const all: JobState[] = [...known, ...others.map(({ key, store }) => ({ key, store, lastTick: undefined }))];
+    const jobs = all.map(async ({ key, store, job, timetable, lastTick, nextTick }) => {
       const backend = this.backend(store);
       const claimed = lastTick === undefined ? [] : [lastTick.time];
       const progress = await progressOf(runtime, { key, backend, options: job, timetable, claimed });
       const locked = job?.withoutOverlapping === undefined ? progress && runKey(key) : key;
+      const listed = troubled.find((each) => each.key === canonicalKey(key) && each.store === backend.name);
+      const status = listed ?? (progress && (await new OperatedJob(runtime, backend, key).status()));
+      const isKeyHidden = !this.settings.showKeys && job === undefined;
       return {
-        name: this.settings.showKeys || job !== undefined ? key : `hidden ${hashOf(key)}`,
+        name: isKeyHidden ? `hidden ${hashOf(key)}` : key,
         lastTick: lastTick ?? null,
         nextTick: nextTick ?? null,
         ...(locked && { running: await this.holder(locked, store) }),
         ...(progress && { progress }),
+        ...(status && { status: { ...this.withoutSecrets(status), isKeyHidden } }),
       };
     });
     return Promise.all(jobs);
+  }
+
+  private withoutSecrets({ store, pausedAt, failedTicks }: JobStatus): Omit<JobStatus, 'key'> {
+    const shown = this.settings.showKeys ? failedTicks : failedTicks.map((tick) => ({ ...tick, error: undefined }));
+    return { store, pausedAt, failedTicks: shown };
   }
 
   private async holder(key: string, store?: string): Promise<ShownHolder | null> {

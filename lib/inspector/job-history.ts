@@ -20,7 +20,7 @@ export interface LastTick {
 }
 
 /** A job of `runJob()` has none of the members of a decorated method. */
-interface JobState extends Partial<ListedJob> {
+export interface JobState extends Partial<ListedJob> {
   readonly key: string;
   readonly store: string | undefined;
   readonly lastTick: LastTick | undefined;

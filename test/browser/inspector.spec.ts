@@ -100,6 +100,7 @@ describe.each([
     const linesOf = async (page: Page, job: string, text: RegExp) => {
       const lines = await page.locator('#jobs li', { hasText: job }).filter({ hasText: text }).innerText();
       return lines
+        .replace(/\s+Pause$/, '')
         .replaceAll(/(\w+ \d+, \d+, )?\d\d:\d\d:\d\d [\w+:-]*\w/g, 'T')
         .replace(/\d+ ticks/, 'N ticks')
         .split('\n');
@@ -130,6 +131,35 @@ describe.each([
     await inspected.app.get(LockService).forceRelease(runKey('reminders'));
     expect(await linesOf(page, 'reminders', /interrupted/)).not.toContain('runs now on shop-1');
   });
+
+  it.each([true, false])(
+    'pauses, resumes and reruns the job of another instance, with showKeys: %s',
+    async (showKeys) => {
+      await start(showKeys);
+      const [key, worker, attempts] = ['report:jane.doe', inspected.instance('shop-2'), [] as number[]];
+      const body = () =>
+        attempts.push(worker.currentTick()!.attempt) < 3 && Promise.reject(new Error('<b>token s3cret</b>'));
+      await expect(worker.runJob(key, { tick: new Date(), retries: 1, retryDelay: 0 }, body)).rejects.toThrow('s3cret');
+      const page = await browser.open(inspected.url, PHONE);
+      const row = page.locator('#jobs li', { hasText: 'failed after 2 attempts on shop-2' });
+      const text = await row.innerText();
+      expect([text.includes(key), text.includes('<b>token s3cret</b>')]).toEqual([showKeys, showKeys]);
+      const act = async (action: string, news: string) => {
+        await page.locator('#jobs').getByRole('button', { name: action }).click();
+        if (!showKeys) await page.getByRole('dialog').getByRole('textbox').fill(key);
+        expect(await barriersOf(page)).toEqual([]);
+        await page.getByRole('dialog').getByRole('button', { name: action }).click();
+        await page.getByText(`${key} ${news}`).waitFor();
+      };
+      await act('Pause', 'is paused');
+      await act('Rerun', 'will run the tick again');
+      await row.getByText('rerun requested').waitFor();
+      expect(await barriersOf(page)).toEqual([]);
+      await act('Resume', 'was resumed');
+      await row.waitFor({ state: 'detached' });
+      expect(attempts).toEqual([1, 2, 3]);
+    },
+  );
 
   it('counts waiting calls, and shows no zero for what it cannot see', async () => {
     await start(true);

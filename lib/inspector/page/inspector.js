@@ -1,8 +1,10 @@
 import { byId, keepingFocus, make, write } from './dom.js';
+import { JobDialog } from './job-dialog.js';
+import { showJobs } from './jobs.js';
 import { clearLocks, markStale, showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
 import { send } from './request.js';
-import { showJobs, showLeaders, showRecent } from './side.js';
+import { showLeaders, showRecent } from './side.js';
 import { duration } from './words.js';
 
 const MIN_REFRESH_INTERVAL_MS = 2_000;
@@ -21,10 +23,12 @@ const isPaused = () => pause.ariaPressed === 'true';
 const change = (render) => keepingFocus(render, fallbackOf);
 const fallbackOf = (control) => control.closest('nav:not([hidden])')?.querySelector(':enabled') ?? byId('held-title');
 
-const dialog = new ReleaseDialog((news) => {
+function onDone(news) {
   write(byId('news'), news ?? '');
   void refresh();
-});
+}
+const dialog = new ReleaseDialog(onDone);
+const jobDialog = new JobDialog(onDone);
 
 function currentRequest() {
   const { store, prefix } = find.elements;
@@ -91,7 +95,7 @@ function showSide(state) {
   showRecent(state);
   showLeaders(state.leaders);
   byId('more-leaders').hidden = !state.moreLeaders;
-  showJobs(state);
+  showJobs(state, (...action) => jobDialog.open(...action));
   byId('more-jobs').hidden = !state.moreJobs;
 }
 

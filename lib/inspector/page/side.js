@@ -1,5 +1,5 @@
 import { byId, make, showAll, write } from './dom.js';
-import { count, duration, number, time } from './words.js';
+import { count, duration, number } from './words.js';
 
 const SVG = 'http://www.w3.org/2000/svg';
 const HEIGHT = 20;
@@ -76,44 +76,10 @@ export function showLeaders(leaders) {
   ]);
 }
 
-/** Renders the jobs, each with its last and next tick. */
-export function showJobs({ jobs, instance }) {
-  showList('jobs', jobs, ({ lastTick, nextTick, running, progress }) => [
-    ...(progress
-      ? progressLines(progress)
-      : [lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick)]),
-    nextTick === null ? '' : `next tick ${time(nextTick)}`,
-    running ? `runs now on ${nameOf(running.holder)}` : '',
-  ]);
-}
+export const nameOf = (instance) => instance ?? 'an unknown instance';
 
-function lastTickText({ time: at, instance, overlapped }) {
-  return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
-}
-
-function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }) {
-  const outcome = {
-    running: 'in progress',
-    interrupted: 'interrupted',
-    retrying: 'failed, to be retried',
-    failed: 'failed, no retry left',
-  }[state];
-  return [
-    outcome ? `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}` : '',
-    lastSuccess === null ? 'no success yet' : `last success: tick ${time(lastSuccess)}`,
-    backlogText(backlog),
-  ];
-}
-
-function backlogText({ since, ticks, isExact }) {
-  if (since === null) return isExact ? 'no backlog' : '';
-  if (ticks === 0) return `backlog since ${time(since)}, which is older than catchUp`;
-  return `backlog of ${isExact ? '' : 'at least '}${count(ticks, 'tick')}, since ${time(since)}`;
-}
-
-const nameOf = (instance) => instance ?? 'an unknown instance';
-
-function showList(id, items, linesOf) {
+/** @param addControls receives an item and the element for its controls */
+export function showList(id, items, linesOf, addControls) {
   byId(`${id}-section`).hidden = Array.isArray(items) && items.length === 0;
   if (!Array.isArray(items)) {
     byId(id).replaceChildren(make('li', { class: 'empty' }, `The store is not responding (${items.unavailable}).`));
@@ -121,11 +87,12 @@ function showList(id, items, linesOf) {
   }
   showAll(byId(id), items, {
     idOf: ({ name }) => name,
-    create: () => make('li', {}, make('strong'), make('span', { class: 'lines' })),
+    create: () => make('li', {}, make('strong'), make('span', { class: 'lines' }), make('div')),
     update: (element, item) => {
-      const [name, text] = element.children;
+      const [name, text, controls] = element.children;
       write(name, item.name);
       write(text, linesOf(item).filter(Boolean).join('\n'));
+      addControls?.(item, controls);
     },
   });
 }

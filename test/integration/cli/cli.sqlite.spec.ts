@@ -400,10 +400,10 @@ describe('jobs, with durable jobs', () => {
 
   it('prints them as JSON', async () => {
     const rows = JSON.parse((await jobs('--json')).out) as { job: string }[];
-    const empty = { lastSuccess: null, backlogSince: null, backlogExpired: false };
+    const empty = { lastSuccess: null, backlogSince: null, backlogExpired: false, pausedAt: null };
     const [old, missed] = [now - 3 * HOUR, now - 2 * HOUR].map(iso);
     const left = { lastTick: old, instance: 'shop-0', attempt: 1 };
-    const behind = { ...left, state: 'succeeded', lastSuccess: old, backlogSince: missed };
+    const behind = { ...left, state: 'succeeded', lastSuccess: old, backlogSince: missed, pausedAt: null };
     expect(rows.filter(({ job }) => ['crashed', 'missed', 'new', 'plain', 'too-old'].includes(job))).toEqual([
       { job: 'crashed', ...left, state: 'interrupted', ...empty },
       { job: 'missed', ...behind, backlogExpired: false },
@@ -411,6 +411,32 @@ describe('jobs, with durable jobs', () => {
       { job: 'plain', lastTick: iso(now), instance: 'shop-1' },
       { job: 'too-old', ...behind, backlogExpired: true },
     ]);
+  });
+
+  it('lists a failed tick, and reruns it after a pause', async () => {
+    const cli = (...args: string[]) => run([...args, '--url', url, '--options', '{"table":"jobs"}']);
+    expect((await cli('failures')).out.split('\n').map((line) => line.split(/ {2,}/))).toEqual([
+      ['JOB', 'TICK', 'REASON', 'ATTEMPTS', 'INSTANCE', 'RERUN', 'ERROR'],
+      ['failed', iso(now), 'failed', '2', 'shop-1', '-', 'the bank is down'],
+      [''],
+    ]);
+    expect(await cli('pause', 'failed')).toMatchObject({ status: 0, out: expect.stringContaining('is paused') });
+    expect((await jobs()).out).toMatch(/^failed .* paused, failed \(attempt 2\)/m);
+    expect((await cli('rerun', 'failed', '--tick', iso(now).replace('T', ' '))).out).toContain('the job is resumed');
+    const rows = async () => JSON.parse((await cli('failures', 'failed', '--json')).out) as { attempts: number }[];
+    expect(await rows()).toMatchObject([{ tick: iso(now), attempts: 2, rerun: 'requested' }]);
+    await cli('resume', 'failed');
+    await until(async () => (await locks.inspectJob('failed')).failedTicks[0]?.attempts === 3);
+  });
+
+  it.each([
+    [['pause', 'plain'], 'no durable job has the key "plain"'],
+    [['rerun', 'succeeded', '--tick', '1000'], 'has no failed tick of 1970-01-01T00:00:01.000Z'],
+    [['rerun', 'failed', '--tick', '2030-01-01T03:00'], 'must be a time with its zone'],
+    [['rerun', 'failed'], 'Specify the tick'],
+  ])('refuses %j', async (args, message) => {
+    const result = await run([...args, '--url', url, '--options', '{"table":"jobs"}']);
+    expect(result).toMatchObject({ status: 2, err: expect.stringContaining(message) });
   });
 });
 

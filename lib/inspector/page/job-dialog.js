@@ -1,0 +1,61 @@
+import { byId, write } from './dom.js';
+import { send } from './request.js';
+import { time } from './words.js';
+
+const ACTIONS = {
+  pause: ['Pause', 'No instance starts a run until it is resumed. A run that has started goes on.', 'is paused'],
+  resume: ['Resume', 'The ticks that it has missed run as far as its catchUp reaches.', 'was resumed'],
+  rerun: [
+    'Rerun',
+    'The tick runs once more, and can repeat what its earlier runs have done.',
+    'will run the tick again',
+  ],
+};
+const PROBLEMS = {
+  missing: 'Nothing was changed. No durable job has this key, or the tick is no longer listed.',
+  unknown: 'The store did not confirm the request. Check the list, and try again.',
+  'cross-origin': 'The request seemed to come from another site. A proxy must forward the Host header.',
+};
+
+/** The dialog in which the operator confirms an action on a job, and types its key if that is hidden. */
+export class JobDialog {
+  #dialog = byId('job');
+  #form = this.#dialog.querySelector('form');
+  #input = this.#form.elements.key;
+  #request;
+
+  /** @param onDone called after each request, with its outcome in words unless the dialog shows that */
+  constructor(onDone) {
+    this.#form.querySelector('[value=cancel]').addEventListener('click', () => this.#dialog.close());
+    this.#form.addEventListener('submit', (event) => {
+      event.preventDefault();
+      void this.#send().then(onDone);
+    });
+  }
+
+  open({ name, status: { store, isKeyHidden } }, action, tick) {
+    const [verb, effect] = ACTIONS[action];
+    this.#request = { action, store, key: isKeyHidden ? undefined : name, tick };
+    write(byId('job-title'), `${verb} ${name}${tick === undefined ? '' : `, tick ${time(tick)}`}?`);
+    write(byId('job-effect'), effect);
+    write(byId('job-problem'), '');
+    write(this.#form.querySelector('[type=submit]'), verb);
+    this.#form.reset();
+    this.#input.required = isKeyHidden;
+    this.#input.closest('label').hidden = !isKeyHidden;
+    this.#dialog.showModal();
+  }
+
+  async #send() {
+    const request = this.#request;
+    const key = request.key ?? this.#input.value.trim();
+    const { body, problem } = await send('job', { ...request, key });
+    const isShown = this.#request === request && this.#dialog.open;
+    if (body?.outcome === 'done') {
+      if (isShown) this.#dialog.close();
+      return `${key} ${ACTIONS[request.action][2]}.`;
+    }
+    const text = PROBLEMS[body?.outcome] ?? problem;
+    return isShown ? write(byId('job-problem'), text) : `${key}: ${text}`;
+  }
+}

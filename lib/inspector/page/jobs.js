@@ -1,0 +1,74 @@
+import { make, showAll, write } from './dom.js';
+import { nameOf, showList } from './side.js';
+import { count, time } from './words.js';
+
+/**
+ * Renders the jobs, each with its last and next tick.
+ *
+ * @param onAction called with a job, the name of an action, and the failed tick if it is `rerun`
+ */
+export function showJobs({ jobs, instance }, onAction) {
+  const linesOf = ({ lastTick, nextTick, running, progress, status }) => [
+    status?.pausedAt ? `paused since ${time(status.pausedAt)}` : '',
+    ...(progress
+      ? progressLines(progress)
+      : [lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick)]),
+    nextTick === null || status?.pausedAt ? '' : `next tick ${time(nextTick)}`,
+    running ? `runs now on ${nameOf(running.holder)}` : '',
+  ];
+  showList('jobs', jobs, linesOf, (job, parent) =>
+    showAll(parent, controlsOf(job), {
+      idOf: ({ id }) => id,
+      create: () =>
+        make('p', { class: 'control' }, make('span', { class: 'lines' }), make('button', { type: 'button' })),
+      update: ({ children: [text, button] }, { action, label, description = '', tick, isDisabled = false }) => {
+        write(text, description);
+        write(button, label);
+        button.ariaLabel = `${label} ${job.name}${tick === undefined ? '' : `, tick ${time(tick)}`}`;
+        button.disabled = isDisabled;
+        button.onclick = () => onAction(job, action, tick);
+      },
+    }),
+  );
+}
+
+/** The latest failed tick comes first. */
+function controlsOf({ status }) {
+  if (status === undefined) return [];
+  const reruns = status.failedTicks.toReversed().map((failed) => ({
+    ...{ id: String(failed.scheduledAt), action: 'rerun', label: 'Rerun', tick: failed.scheduledAt },
+    description: failureText(failed),
+    isDisabled: failed.rerun !== undefined,
+  }));
+  const pause = status.pausedAt ? { action: 'resume', label: 'Resume' } : { action: 'pause', label: 'Pause' };
+  return [{ id: 'pause', ...pause }, ...reruns];
+}
+
+function failureText({ scheduledAt, reason, attempts, instance, error, rerun }) {
+  const runs = attempts > 0 ? ` after ${count(attempts, 'attempt')} on ${instance}` : '';
+  return [`tick ${time(scheduledAt)} ${reason}${runs}`, error, rerun && `rerun ${rerun}`].filter(Boolean).join('\n');
+}
+
+function lastTickText({ time: at, instance, overlapped }) {
+  return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
+}
+
+function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }) {
+  const outcome = {
+    running: 'in progress',
+    interrupted: 'interrupted',
+    retrying: 'failed, to be retried',
+    failed: 'failed, no retry left',
+  }[state];
+  return [
+    outcome ? `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}` : '',
+    lastSuccess === null ? 'no success yet' : `last success: tick ${time(lastSuccess)}`,
+    backlogText(backlog),
+  ];
+}
+
+function backlogText({ since, ticks, isExact }) {
+  if (since === null) return isExact ? 'no backlog' : '';
+  if (ticks === 0) return `backlog since ${time(since)}, which is older than catchUp`;
+  return `backlog of ${isExact ? '' : 'at least '}${count(ticks, 'tick')}, since ${time(since)}`;
+}
