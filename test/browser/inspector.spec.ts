@@ -100,7 +100,7 @@ describe.each([
     const linesOf = async (page: Page, job: string, text: RegExp) => {
       const lines = await page.locator('#jobs li', { hasText: job }).filter({ hasText: text }).innerText();
       return lines
-        .replace(/\s+Pause$/, '')
+        .replace(/\s+Pause job$/, '')
         .replaceAll(/(\w+ \d+, \d+, )?\d\d:\d\d:\d\d [\w+:-]*\w/g, 'T')
         .replace(/\d+ ticks/, 'N ticks')
         .split('\n');

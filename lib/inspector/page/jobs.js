@@ -40,7 +40,7 @@ function controlsOf({ status }) {
     description: failureText(failed),
     isDisabled: failed.rerun !== undefined,
   }));
-  const pause = status.pausedAt ? { action: 'resume', label: 'Resume' } : { action: 'pause', label: 'Pause' };
+  const pause = status.pausedAt ? { action: 'resume', label: 'Resume job' } : { action: 'pause', label: 'Pause job' };
   return [{ id: 'pause', ...pause }, ...reruns];
 }
 

@@ -1,7 +1,12 @@
+import type { Backend } from '../../core/engine/backend/backend.js';
+import { Throttle } from '../../utils/throttle.js';
 import type { DurableCall } from './durable-call.js';
 
 /** Without a schedule, each call may have a body for its own tick, so it is kept as long as memory allows. */
 const MAX_WAITING_DATES = 100;
+
+/** Thousands of jobs can be due at once. In batches, each has ended before the garbage collector has to move it. */
+const MAX_ANNOUNCING = 256;
 
 interface Waiter {
   readonly call: DurableCall<unknown>;
@@ -15,17 +20,25 @@ interface Waiter {
  */
 export class CallQueues {
   readonly #queues = new Map<string, Waiter[]>();
+  readonly #throttles = new Map<Backend, Throttle>();
 
   has(id: string): boolean {
     return this.#queues.has(id);
   }
 
-  async run<T>(id: string, call: DurableCall<T>): Promise<T | undefined> {
+  async run<T>(backend: Backend, id: string, call: DurableCall<T>): Promise<T | undefined> {
     const queue = this.#queues.getOrInsert(id, []);
     const waiter: Waiter = { call };
     const isFirst = queue.push(waiter) === 1;
     try {
-      if (!(await call.announce(isFirst))) return undefined;
+      const throttle = this.#throttles.getOrInsertComputed(
+        backend,
+        () => new Throttle(MAX_ANNOUNCING, { isOrdered: true }),
+      );
+      // A throttle would pass an error on to the other jobs.
+      const [announced] = await throttle.run(undefined, () => Promise.allSettled([call.announce(isFirst)]));
+      if (announced.status === 'rejected') throw announced.reason;
+      if (!announced.value) return undefined;
       if (queue[0] !== waiter) {
         const turn = new Promise<boolean>((resolve) => (waiter.wake = resolve));
         shorten(queue, call.request.timetable ? 1 : MAX_WAITING_DATES);

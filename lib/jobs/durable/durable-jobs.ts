@@ -31,7 +31,7 @@ export class DurableJobs implements DurableContext {
   run<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
     const progress = new DurableProgress(this, backend, request);
     return this.runtime.engine.tasks.run(describeJob(request.job), (isInterrupted) =>
-      this.calls.run(progress.id, new DurableCall(progress, isInterrupted)),
+      this.calls.run(backend, progress.id, new DurableCall(progress, isInterrupted)),
     );
   }
 
