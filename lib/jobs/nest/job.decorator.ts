@@ -38,7 +38,7 @@ import { takeScheduledRun } from './scheduler.js';
  *
  * With `catchUp` or `retries`, which `@Timeout()` does not support, the job is durable. Each run holds the lock
  * `<key>:durable-run`, which `locks.current()` returns, so that it can stop if the lock is lost. A tick that fires
- * meanwhile waits, with a warning, for up to `catchUp`, or without that option `maxDelay`. The progress stays in the
+ * meanwhile waits, with a warning, and expires only if it gets older than a `catchUp`. The progress stays in the
  * store until a year after the next tick. If the store loses it, the job starts afresh within a minute, without the
  * earlier ticks. If the store goes back to an older state, the running instances restore the progress. If they have
  * restarted too, the ticks since that state run again.

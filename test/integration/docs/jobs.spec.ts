@@ -5,6 +5,7 @@ import { Test } from '@nestjs/testing';
 import { CronJob } from 'cron';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import {
+  DispatchJobs,
   DistributedLock,
   LeaderElection,
   lockKey,
@@ -13,14 +14,14 @@ import {
   OnOneInstance,
 } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { testLocks } from '../../../lib/testing/index.js';
+import { fireTick, testLocks } from '../../../lib/testing/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { exampleWith, runnable } from '../../support/documentation.js';
 import { Gauge } from '../../support/nest/application.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
 const NEST = { Cron, Injectable, Logger, Module, ScheduleModule, SchedulerRegistry };
-const LOCKS = { lockKey, LockModule, LockService, OnOneInstance };
+const LOCKS = { DispatchJobs, lockKey, LockModule, LockService, OnOneInstance };
 const SCRIPT = { RUN_JOBS: 'false' };
 
 const cleanUps = useCleanUps();
@@ -98,16 +99,26 @@ it('jobs.md: a script without a scheduler can still be elected', async () => {
   expect(app.get(PriceFeed).onLeadershipAcquired).toHaveBeenCalledTimes(1);
 });
 
-it('jobs.md: the report of each tenant starts once, and each failure is logged', async () => {
+it('jobs.md: the report of each tenant starts once, also after an outage, and each failure is logged', async () => {
   const { TenantReports } = await load('runJob', {}, 'docs/reference/jobs.md');
-  const send = jest.fn((_tenant: string) => Promise.reject(new Error('no mail server')));
-  for (let count = 0; count < 2; count += 1) {
-    const app = await boot({}, { providers: [TenantReports!] });
-    Object.assign(app.get(TenantReports!), { send });
-  }
+  const send = jest.fn((_tenant: string, _night: Date) => Promise.reject(new Error('no mail server')));
+  Object.assign(TenantReports!.prototype, { send });
+  const start = () => boot({}, { providers: [TenantReports!] });
+  store = testLocks().options.store;
+  const apps = [await start(), await start()];
   await passTick();
-  expect(send.mock.calls).toEqual([['north'], ['south']]);
-  expect(errors).toEqual([expect.stringContaining('north'), expect.stringContaining('south')]);
+  expect(errors.filter((line) => line.startsWith('The report')).sort()).toEqual([
+    expect.stringContaining('north'),
+    expect.stringContaining('south'),
+  ]);
+  await Promise.all(apps.map((app) => app.close()));
+  await jest.advanceTimersByTimeAsync(25 * 3_600_000);
+  const app = await start();
+  await passTick();
+  await expect(fireTick(app.get(TenantReports!), 'sendAll', new Date('2030-01-03T03:00:00Z'))).resolves.toBeUndefined();
+  expect(send.mock.calls.map(([tenant, night]) => `${night.getUTCDate()} ${tenant}`).sort()).toEqual(
+    [1, 2, 3].flatMap((day) => [`${day} north`, `${day} south`]),
+  );
 });
 
 it('jobs.md: the settlement catches up on a night, and repeats a failed one with the same key', async () => {
