@@ -274,6 +274,21 @@ const commands = {
     await locks.runJob(key, options, () => ran.push(IS_FIRST_RELEASE ? firedAt : locks.currentTick()!.scheduledAt));
     return ran;
   },
+  hasJobControls: async () => config.version >= 4,
+  /** Runs a tick with one retry, whose first `failures` attempts throw. Returns whether the tick has run here. */
+  async runFailingJob(key: string, tick: number, failures: number) {
+    let hasRun = false;
+    const body = () => {
+      hasRun = true;
+      if (locks.currentTick()!.attempt <= failures) throw new Error(`{"no}\0\t\n'bank' ${'😀'.repeat(500)}`);
+    };
+    await locks.runJob(key, { tick: new Date(tick), retries: 1, retryDelay: 0 }, body).catch(() => undefined);
+    return hasRun;
+  },
+  listJobs: (prefix: string) => locks.listJobs({ prefix }),
+  pauseJob: (key: string) => locks.pauseJob(key),
+  resumeJob: (key: string) => locks.resumeJob(key),
+  rerunJob: (key: string, tick: number) => locks.rerunJob(key, tick),
   list: async (prefix: string) => (await locks.list({ prefix })).map(({ key }) => key),
   call: (method: keyof typeof methods, id: string, amount?: number) => outcomeOf(methods[method](id, amount)),
   /** Starts a call, which runs until `finish()`. */

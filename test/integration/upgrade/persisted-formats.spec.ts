@@ -188,6 +188,25 @@ describe('in every store', () => {
     expect((await locks.options.store.inspect('<tick>:report:946695600000'))?.owner).toMatch(/^c1a1c1a1c1a1c1a1/);
   });
 
+  it("a durable job's pause and failed tick", async () => {
+    const now = jest.spyOn(Date, 'now').mockReturnValue(TICK);
+    cleanUps.push(() => now.mockRestore());
+    const locks = testLocks();
+    const service = fakeLockService({ ...locks.options, instance: 'web-1' });
+    const tick = { cronTime: new CronTime('0 3 * * *', 'UTC'), lastDate: () => new Date(TICK) };
+    const fail = () => Promise.reject(new Error('no bank'));
+    await expect(service.runJob('report', { tick, catchUp: '3d', retries: 1, retryDelay: 0 }, fail)).rejects.toThrow();
+    await service.pauseJob('report');
+    await service.rerunJob('report', TICK);
+    expect(
+      ['<control>:report', '<failure>:report:0', '<failure>:report:retry'].map((key) => locks.holder(`<tick>:${key}`)),
+    ).toEqual([
+      '{"v":1,"paused":946695600000,"slots":1,"rerun":true} ',
+      '{"v":1,"tick":946695600000,"attempt":2,"state":"failed","rerun":"requested"} web-1\tno bank',
+      '{"v":1,"tick":946695600000,"attempt":1,"state":"failed"} web-1\tno bank',
+    ]);
+  });
+
   @Controller('orders')
   class OrdersController {
     @Post()

@@ -117,6 +117,25 @@ const runsDurableTicksOnce: Check = async (first, second, id) => {
   expect([await first.list('<'), await second.list('<')]).toEqual([[], []]);
 };
 
+/** A release without the controls runs the tick of a pause, and lists no failure. */
+const keepsJobControls: Check = async (first, second, id) => {
+  const [start, instances] = [Date.now(), [first, second]];
+  const hasControls = await Promise.all(instances.map((each) => each.hasJobControls()));
+  const operator = instances[hasControls.lastIndexOf(true)]!;
+  for (const [index, each] of instances.entries()) await each.runFailingJob(id, start + index, 2);
+  await operator.pauseJob(id);
+  const ticks = [start, start + 1].filter((_, index) => hasControls[index]);
+  for (const tick of ticks) await operator.rerunJob(id, tick);
+  for (const [index, each] of instances.entries())
+    expect(await each.runFailingJob(id, start + 2 + index, 2 * Number(hasControls[index]))).toBe(!hasControls[index]);
+  const error = expect.stringMatching(/^\{"no\}\\u0000\\u0009\\u000a'bank' (😀){40}/u);
+  const failedTicks = ticks.map((scheduledAt) => ({ scheduledAt, attempts: 2, error, rerun: 'requested' }));
+  expect(await operator.listJobs(id)).toMatchObject([{ key: id, pausedAt: expect.any(Number), failedTicks }]);
+  await operator.resumeJob(id);
+  await until(async () => (await operator.listJobs(id)).length === 0);
+  expect([await first.list('<'), await second.list('<')]).toEqual([[], []]);
+};
+
 const growsTokens: Check = async (first, second, id) => {
   let last = 0n;
   for (const instance of [first, second, first, second]) {
@@ -167,6 +186,7 @@ export const PROMISES = {
     'a tick runs once for an ID in upper case': inUpperCase(runsTickOnce),
   },
   durableJobs: { 'a tick runs once while a deploy adds catchUp': runsDurableTicksOnce },
+  jobControls: { 'a pause and failed ticks are kept, and those are rerun': keepsJobControls },
   tokens: {
     'tokens grow': growsTokens,
     'tokens grow for an ID in upper case': inUpperCase(growsTokens),
@@ -286,6 +306,7 @@ export const PROMISES = {
  * record that has one.
  */
 export const SINCE: Partial<Record<keyof typeof PROMISES, { readonly upgrade: number; readonly rollback: number }>> = {
+  jobControls: { upgrade: 2, rollback: 2 },
   callers: { upgrade: 2, rollback: 2 },
   addedFingerprints: { upgrade: 1, rollback: 3 },
   recordSpellings: { upgrade: 1, rollback: 2 },

@@ -55,7 +55,7 @@ async function startSqlite(): Promise<Server> {
   return { url: backend.filename, stop: () => backend.stop() };
 }
 
-const LEASES = ['locks', 'tokens', 'transfers', 'durableJobs'] as const;
+const LEASES = ['locks', 'tokens', 'transfers', 'durableJobs', 'jobControls'] as const;
 const RECORDS = ['records', 'callers', 'addedFingerprints', 'recordSpellings'] as const;
 const SQL = [...LEASES, 'modes', ...RECORDS, 'once', 'onceSpellings'] as const;
 const STORES: Record<InstanceConfig['store'], [() => Promise<Server>, ...(keyof typeof PROMISES)[]]> = {

@@ -1,6 +1,10 @@
 // Servers that can lose locks or records, outside of development and tests.
 import { beforeEach, describe, expect, it } from '@jest/globals';
+import type { Type } from '@nestjs/common';
+import { Cron } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
 import type { LockStore, RecordStore } from '../../../../lib/core/contract/index.js';
+import { LockModule, LockService, OnOneInstance } from '../../../../lib/index.js';
 import { redlockStore } from '../../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../../lib/stores/redis/store/index.js';
 import { findRedis6, hasServer } from '../../../../tools/servers/binaries.mjs';
@@ -9,6 +13,8 @@ import { ask } from '../../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../../../tools/servers/redis/redis-server.js';
 import { TcpProxy } from '../../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../../support/clean-ups.js';
+import { silent } from '../../../support/fakes/silent-logger.js';
+import { jobOf } from '../../../support/job-fleet.js';
 import { inProduction } from '../../../support/stores/in-production.js';
 import { clientFamilies } from '../../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../../support/stores/redis/redis-cluster-clients.js';
@@ -124,6 +130,29 @@ describe.each([['7', undefined], ...(hasServer('redis6') ? [['6.0', findRedis6()
       /neither an append-only file nor a replica.*"Turning on appendonly".* allowDataLoss: true to redisRecords/,
     );
     expect(await warningsOf(redisRecords({ url, commandTimeout, allowDataLoss: true }))).toEqual([]);
+  });
+
+  it('with its stock settings refuses a durable job at start-up, and runs that of runJob() with an error', async () => {
+    const { url } = await stock();
+    const errors: unknown[] = [];
+    const boot = async (providers: Type[], allowDataLoss = false) => {
+      const imports = [LockModule.forRoot({ store: redisStore({ url, commandTimeout, allowDataLoss }) })];
+      const app = await Test.createTestingModule({ imports, providers })
+        .setLogger({ ...silent, error: (line) => errors.push(line) })
+        .compile();
+      cleanUps.push(() => app.close());
+      return (await app.init()).get(LockService);
+    };
+    const job = (retries: number) => [
+      jobOf(() => undefined, Cron('0 3 * * *'), OnOneInstance({ key: 'settle', retries })),
+    ];
+    const refusal = /neither an append-only file nor a replica.*durable jobs.* allowDataLoss: true to redisStore/;
+    await expect(boot(job(1))).rejects.toThrow(refusal);
+    await boot(job(1), true);
+    const locks = await boot(job(0));
+    for (const key of ['north', 'south'])
+      expect(await locks.runJob(key, { tick: new Date(), retries: 1 }, () => key)).toBe(key);
+    expect(errors).toEqual([expect.stringMatching(refusal)]);
   });
 
   it('keeps records with a warning after it has lost its replica, or was promoted', async () => {
