@@ -1,4 +1,5 @@
 import type { Backend } from '../../core/engine/backend/backend.js';
+import type { Clock } from '../../utils/clock.js';
 import { Throttle } from '../../utils/throttle.js';
 import type { DurableCall } from './durable-call.js';
 
@@ -7,6 +8,8 @@ const MAX_WAITING_DATES = 100;
 
 /** Thousands of jobs can be due at once. In batches, each has ended before the garbage collector has to move it. */
 const MAX_ANNOUNCING = 256;
+/** After this time, a call makes room, because only its part of a cluster may be down. */
+const SLOW_ANNOUNCEMENT_MS = 250;
 
 interface Waiter {
   readonly call: DurableCall<unknown>;
@@ -22,6 +25,8 @@ export class CallQueues {
   readonly #queues = new Map<string, Waiter[]>();
   readonly #throttles = new Map<Backend, Throttle>();
 
+  constructor(private readonly clock: Clock) {}
+
   has(id: string): boolean {
     return this.#queues.has(id);
   }
@@ -31,14 +36,7 @@ export class CallQueues {
     const waiter: Waiter = { call };
     const isFirst = queue.push(waiter) === 1;
     try {
-      const throttle = this.#throttles.getOrInsertComputed(
-        backend,
-        () => new Throttle(MAX_ANNOUNCING, { isOrdered: true }),
-      );
-      // A throttle would pass an error on to the other jobs.
-      const [announced] = await throttle.run(undefined, () => Promise.allSettled([call.announce(isFirst)]));
-      if (announced.status === 'rejected') throw announced.reason;
-      if (!announced.value) return undefined;
+      if (!(await this.#throttled(backend, () => call.announce(isFirst)))) return undefined;
       if (queue[0] !== waiter) {
         const turn = new Promise<boolean>((resolve) => (waiter.wake = resolve));
         shorten(queue, call.request.timetable ? 1 : MAX_WAITING_DATES);
@@ -52,6 +50,22 @@ export class CallQueues {
         else queue[0].wake?.(true);
       }
     }
+  }
+
+  #throttled(backend: Backend, announce: () => Promise<boolean>): Promise<boolean> {
+    const create = () => new Throttle(MAX_ANNOUNCING, { isOrdered: true });
+    return new Promise((resolve, reject) => {
+      const occupy = (makeRoom: () => void): void => {
+        const timer = this.clock.after(SLOW_ANNOUNCEMENT_MS, makeRoom);
+        void announce()
+          .then(resolve, reject)
+          .then(() => {
+            timer.cancel();
+            makeRoom();
+          });
+      };
+      void this.#throttles.getOrInsertComputed(backend, create).run(undefined, () => new Promise<void>(occupy));
+    });
   }
 }
 

@@ -18,7 +18,7 @@ const REFRESH_INTERVAL_MS = 60_000;
 /** Runs the durable jobs of one application: their ticks, and what operators ask for in between. */
 export class DurableJobs implements DurableContext {
   readonly lastFinished = new ForgetfulMap<string, Cursor>(MAX_REMEMBERED_JOBS);
-  readonly calls = new CallQueues();
+  readonly calls: CallQueues;
   readonly #rerunning = new Set<string>();
 
   constructor(
@@ -26,7 +26,9 @@ export class DurableJobs implements DurableContext {
     readonly wallClock: () => number,
     readonly headStart: HeadStart,
     readonly controlWatch: ControlWatch,
-  ) {}
+  ) {
+    this.calls = new CallQueues(runtime.engine.clock);
+  }
 
   run<T>(backend: Backend, request: DurableRequest<T>): Promise<T | undefined> {
     const progress = new DurableProgress(this, backend, request);

@@ -818,6 +818,16 @@ describe('runJob()', () => {
     expect([await call(0), await call(MINUTE)]).toEqual(['ran', 'ran']);
   });
 
+  it('runs a job in time behind hundreds whose part of the store is down', async () => {
+    const { store } = fleet.locks.options;
+    const inspect: LockStore['inspect'] = (key) => (key.includes('down') ? fail() : store.inspect(key));
+    const locks = (await fleet.start('a', [], { store: fleet.storeWith({ inspect }) })).get(LockService);
+    const call = (key: string) => locks.runJob(key, { tick: new Date(), maxDelay: '2s', ...RETRIES }, () => 'ran');
+    const others = Promise.allSettled(Array.from({ length: 300 }, (_, index) => call(`down:${index}`)));
+    expect(await call('up')).toBe('ran');
+    await others;
+  });
+
   it('refuses catchUp for a Date, which has no schedule', async () => {
     await expect((await service()).runJob('settle', { tick: new Date(), ...CATCH_UP }, fail)).rejects.toThrow(
       'catchUp needs the schedule',
