@@ -109,12 +109,13 @@ export class JobRunner {
     const { job, tick: given } = readJobCall(key, options);
     const run = (scheduled: ScheduledRun) => this.run(job, scheduled, body);
     const fired = firedInTest.get();
-    const due =
-      given === undefined ? dispatched.get() : fired && 'lastDate' in given ? { tick: fired } : dueOf(job, given);
+    // The body of a job can be running an earlier tick than the dispatcher has.
+    let due = currentTick.get() === undefined ? dispatched.get() : undefined;
+    if (given !== undefined) due = fired && 'lastDate' in given ? { tick: fired } : dueOf(job, given);
     if (due === undefined) {
       throw optionError(
         job.name,
-        'tick is missing. Pass the CronJob or the scheduled time, unless the scheduler makes the call through a method with @DispatchJobs()',
+        'tick is missing. Pass the CronJob or the scheduled time, unless the scheduler makes the call through a method with @DispatchJobs(), outside any other job',
       );
     }
     if (fired && due.tick) return this.fire(job, due.tick, run);

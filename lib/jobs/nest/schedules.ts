@@ -56,7 +56,10 @@ export class CronSchedule implements Schedule {
   }
 
   get isRunning(): boolean {
-    return this.registry.doesExist('cron', this.name) && isCronRunning(this.registry.getCronJob(this.name));
+    if (!this.registry.doesExist('cron', this.name)) return false;
+    // The application may have put a `CronJob` of its own under the name.
+    const registered = this.registry.getCronJob(this.name);
+    return (this.#cronJob ??= registered) === registered && isCronRunning(registered);
   }
 
   get isDelayed(): boolean {

@@ -77,6 +77,13 @@ describe('@DispatchJobs()', () => {
     await expect((await fleet.start('a', [Reports])).get(Reports).run()).rejects.toThrow('tick is missing');
   });
 
+  it('gives no tick to a call in the body of a job, which may be catching up', async () => {
+    const app = await fleet.start('a', [reports({})]);
+    work = () => app.get(LockService).runJob('part', {}, () => undefined);
+    await advanceTo(minute(11));
+    expect(fleet.log).toEqual([expect.stringContaining('tick is missing')]);
+  });
+
   it.each([
     [[Timeout(0)], 'has no @Cron() or @Interval()'],
     [[everyTenMinutes(), OnOneInstance('reports')], 'must run on every instance'],

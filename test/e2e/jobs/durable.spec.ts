@@ -298,6 +298,15 @@ describe('catchUp', () => {
     expect(ticks()).toBe('1');
   });
 
+  it('is not started by another CronJob that has taken the name of its own', async () => {
+    const registry = (await fleet.start('a', settle(CATCH_UP))).get(SchedulerRegistry);
+    registry.deleteCronJob('settle');
+    await advanceTo(minute(2.5));
+    registry.addCronJob('settle', CronJob.from({ cronTime: '0 * * * * *', start: true, onTick: () => undefined }));
+    await elapse(5_000);
+    expect(runs).toEqual([]);
+  });
+
   it('works off a backlog on a worker without a head start for each tick', async () => {
     await (await fleet.start('old', settle(CATCH_UP), { kind: 'worker' })).close();
     await advanceTo(minute(50.5));
