@@ -134,9 +134,9 @@ export class LockService {
    * run time. In a `CronJob` that you create yourself, catch its errors: not every version of `cron` handles them.
    *
    * With `catchUp` or `retries`, `body` also runs for earlier ticks and for retries, which {@link currentTick} tells
-   * apart. The call then ends when its tick has succeeded or has no retry left, at a pause or a shutdown, or when a later
-   * call takes over a tick that still waits. While the job is paused or has failed ticks, the process keeps the latest
-   * `body`, and calls it after {@link resumeJob} or {@link rerunJob}.
+   * apart. The call then ends when its tick has succeeded or has no retry left, at a pause or a shutdown, or when a
+   * later call takes over a tick that still waits. While the job is paused or has failed ticks, the process keeps the
+   * latest `body`, and calls it after {@link resumeJob} or {@link rerunJob}.
    *
    * @returns the result of `body`, or `undefined` if this call skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
@@ -149,8 +149,8 @@ export class LockService {
   }
 
   /**
-   * Returns whether a durable job is paused, and its failed ticks. Like the next three methods, it works in any process,
-   * and finds the job in whichever store has it.
+   * Returns whether a durable job is paused, and its failed ticks. Like the next three methods, it works in any
+   * process, and finds the job in whichever store has it.
    *
    * @throws LockOptionsError if no durable job has the key
    * @throws LockUnavailableError if the store fails or does not reply
@@ -161,7 +161,8 @@ export class LockService {
 
   /**
    * Asks for one more run of a failed tick, and does not wait for it. An instance that has the job starts it within
-   * seconds, or after the job's current run or pause. A success removes the tick from the list. A failure is not retried.
+   * seconds, or after the job's current run or pause. A success removes the tick from the list. A failure is not
+   * retried.
    *
    * @throws LockOptionsError if {@link inspectJob} does not list the tick
    */
@@ -184,8 +185,8 @@ export class LockService {
   }
 
   /**
-   * Lists the durable jobs that are paused or have failed ticks, at most `limit` of them (default 100). It costs as much
-   * as {@link list}. Without `store`, it looks in all stores.
+   * Lists the durable jobs that are paused or have failed ticks, at most `limit` of them (default 100). It costs as
+   * much as {@link list}. Without `store`, it looks in all stores.
    */
   async listJobs(options: ListOptions = {}): Promise<JobStatus[]> {
     return listJobs(this.runtime, readListOptions(options, 'listJobs()'));

@@ -42,7 +42,8 @@ const TYPES = {
   svg: 'image/svg+xml',
 } as const;
 
-const STATUSES: Record<ReleaseOutcome | JobOutcome, number> = {
+const STATUSES: Record<ReleaseOutcome | JobOutcome | 'cross-origin', number> = {
+  'cross-origin': 403,
   done: 200,
   missing: 404,
   released: 200,
@@ -115,11 +116,11 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       form: string,
       handle: (body: unknown, by: string) => Promise<ReleaseOutcome | JobOutcome> | undefined,
     ): Promise<void> {
-      if (!isSameOrigin(request.headers)) return this.send(response, 403, 'json', { outcome: 'cross-origin' });
-      const outcome = await handle(await jsonBody(request), senderOf(request));
-      if (outcome === undefined) return this.send(response, 400, 'json', { message: `Send JSON of the form ${form}.` });
-      this.inspector.refresh();
-      this.send(response, STATUSES[outcome], 'json', { outcome });
+      const isAllowed = isSameOrigin(request.headers);
+      const outcome = isAllowed ? await handle(await jsonBody(request), senderOf(request)) : 'cross-origin';
+      if (isAllowed && outcome !== undefined) this.inspector.refresh();
+      if (outcome === undefined) this.send(response, 400, 'json', { message: `Send JSON of the form ${form}.` });
+      else this.send(response, STATUSES[outcome], 'json', { outcome });
     }
 
     /** Writes the response directly, because the application's interceptors may transform return values. */

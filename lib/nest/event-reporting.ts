@@ -131,9 +131,8 @@ export function logListenerErrors<Events>(
 ): void {
   const fail = throttledLog((line) => void logger.error(printable(line)));
   events.onError = (error, event) => {
-    if (event === 'job') return fail(event, () => describeCause(error));
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the ${kind} event "${event}"`;
-    fail(what, () => `${what} failed: ${describeCause(error)}`);
+    fail(what, () => (event === 'job' ? '' : `${what} failed: `) + describeCause(error));
   };
 }
 

@@ -15,7 +15,9 @@ const PLACEHOLDER = /<[\p{ID_Start}$_\d][\p{ID_Continue}$.-]*>|\$\{/u;
  */
 export const MAX_KEY_LENGTH = 2_048;
 
-/** The prefix of all that jobs store. No lock key can start with it, because `checkKey()` takes it for a placeholder. */
+/**
+ * The prefix of all that jobs store. No lock key can start with it, because `checkKey()` takes it for a placeholder.
+ */
 export const CLAIM_PREFIX = '<tick>:';
 /** Each key of a call takes a queue, a lease and a request to the store, and a client may choose their number too. */
 const MAX_KEYS = 1_000;

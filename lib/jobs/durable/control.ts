@@ -47,7 +47,7 @@ export const isControlKey = (key: string): boolean => key.startsWith(CONTROL_PRE
 
 const CONTROL: Omit<Place<Control>, 'key'> = {
   encode: (control) => encodeLabel(control, ''),
-  decode: (label) => decodeLabel<Control>(label)?.fields,
+  decode: (label) => decodeLabel(label)?.fields as Control | undefined,
   ttl: ({ paused, slots, rerun }) => (paused !== undefined || rerun ? INDEFINITELY_MS : slots ? RETENTION_MS : 1_000),
 };
 
@@ -55,9 +55,9 @@ const FAILURE: Omit<Place<Failure>, 'key'> = {
   encode: ({ instance, error, ...fields }) =>
     encodeLabel(fields, `${bounded(instance, MAX_INSTANCE_LENGTH)}\t${error}`),
   decode(label) {
-    const found = decodeLabel<Failure>(label);
+    const found = decodeLabel(label);
     const [instance = '', error = ''] = found?.text.split('\t') ?? [];
-    return found && { ...found.fields, instance, error };
+    return found && ({ ...found.fields, instance, error } as Failure);
   },
   ttl: ({ rerun }) => (rerun ? INDEFINITELY_MS : RETENTION_MS),
 };

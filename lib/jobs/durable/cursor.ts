@@ -53,8 +53,9 @@ export function encodeCursor({ instance, ...cursor }: Cursor): string {
 }
 
 export function decodeCursor(label?: string): Cursor | undefined {
-  const found = decodeLabel<Cursor>(label);
-  return found && STATES.includes(found.fields.state) ? { ...found.fields, instance: found.text } : undefined;
+  const found = decodeLabel(label);
+  const cursor = found && ({ ...found.fields, instance: found.text } as Cursor);
+  return cursor && STATES.includes(cursor.state) ? cursor : undefined;
 }
 
 const ttlOf = ({ next }: Cursor, now: number): number => Math.ceil(Math.max(0, (next ?? now) - now)) + RETENTION_MS;

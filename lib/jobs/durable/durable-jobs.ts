@@ -38,8 +38,8 @@ export class DurableJobs implements DurableContext {
   }
 
   /**
-   * Reads the cursor now and then, and once more at the shutdown. If the store has lost it, that creates it again before
-   * the next tick, which could otherwise be missed without a trace. Never rejects.
+   * Reads the cursor now and then, and once more at the shutdown. If the store has lost it, that creates it again
+   * before the next tick, which could otherwise be missed without a trace. Never rejects.
    *
    * @param atOnce whether to begin with a read, because no call has created the cursor
    */
@@ -65,7 +65,9 @@ export class DurableJobs implements DurableContext {
     const control = await new JobControls(progress.storedUntil(() => true)).read();
     this.onControl(progress, control);
     if (progress.isHalted || control?.paused !== undefined) return;
-    const report = (error: unknown) => void (progress.isStopping || events.onError?.(error, 'job'));
+    const report = (error: unknown): void => {
+      if (!progress.isStopping) events.onError?.(error, 'job');
+    };
     if (pausedSince !== undefined) this.run(backend, request).catch(report);
     if (!control?.rerun || this.#rerunning.has(progress.id)) return;
     this.#rerunning.add(progress.id);

@@ -144,7 +144,10 @@ export class DurableSteps<T> {
     const { place, job } = this.progress;
     const { tick, attempt, instance } = failed;
     const failure: Failure = { tick, attempt, state: 'failed', instance, error: errorText(cause) };
-    if (failed.state === 'failed') return void (await this.#giveUp(stored, found, failed, [failure]));
+    if (failed.state === 'failed') {
+      await this.#giveUp(stored, found, failed, [failure]);
+      return;
+    }
     if (job.durable.catchUp !== undefined) {
       const lastAttempt = lastAttemptOf(job.key);
       await stored.replace(lastAttempt, await stored.read(lastAttempt), failure);

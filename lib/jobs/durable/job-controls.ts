@@ -30,7 +30,9 @@ export class JobControls {
     return (await this.failures(await this.read())).find(({ value }) => value.tick === tick);
   }
 
-  /** Lists the ticks that are not listed yet. A full list first forgets those that have expired, and then the oldest. */
+  /**
+   * Lists the ticks that are not listed yet. A full list first forgets those that have expired, and then the oldest.
+   */
   async add(failures: readonly Failure[]): Promise<void> {
     let slots = (await this.read())?.slots ?? 0;
     let listed = await this.failures({ slots });

@@ -37,7 +37,8 @@ async function rerunOldest(progress: DurableProgress<unknown>, controls: JobCont
   const listed = (await controls.failures(control)).find(({ value }) => value.rerun);
   if (listed === undefined) return controls.recount().then(() => false);
   // The lock proves a crash only if it was still held after the read.
-  if (!lock.held || progress.isHalted) return false;
+  const mayRun = (): boolean => lock.held && !progress.isHalted;
+  if (!mayRun()) return false;
 
   const { tick, attempt, instance, rerun } = listed.value;
   const failedWith = (error: unknown) => ({ state: 'failed', rerun: undefined, error: errorText(error) }) as const;
@@ -50,7 +51,7 @@ async function rerunOldest(progress: DurableProgress<unknown>, controls: JobCont
   const { label } = progress.context.runtime.engine;
   const started = await controls.change(listed, { rerun: 'running', attempt: attempt + 1, instance: label });
   if (started === undefined) return true;
-  if (!lock.held || progress.isStopping) return controls.change(started, listed.value).then(() => false);
+  if (!mayRun()) return controls.change(started, listed.value).then(() => false);
   const outcome = await runAttempt(progress, started.value);
   await ('error' in outcome ? controls.change(started, failedWith(outcome.error)) : controls.remove(tick));
   return true;

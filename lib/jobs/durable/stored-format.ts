@@ -18,8 +18,8 @@ export function encodeLabel(fields: object, text: string): string {
   return `${JSON.stringify({ v: VERSION, ...fields })} ${text}`;
 }
 
-export function decodeLabel<Fields>(label = ''): { readonly fields: Fields; readonly text: string } | undefined {
+export function decodeLabel(label = ''): { readonly fields: object; readonly text: string } | undefined {
   const [, json = '', text = ''] = /^(\{.*?\}) ?(.*)$/s.exec(label) ?? [];
   const { v, ...fields } = Object(parseJson(json)) as { readonly v: unknown };
-  return v === VERSION ? { fields: fields as Fields, text } : undefined;
+  return v === VERSION ? { fields, text } : undefined;
 }

@@ -9,9 +9,9 @@ import { catchesUp, nextStep, type Step } from './next-step.js';
 const WAITING_CLAIM_TTL_MS = 30 * 86_400_000;
 
 /**
- * Finds the ticks that one call is to run, by their claims. With `catchUp`, it claims each tick of the schedule. Without
- * it, a tick is due if it was claimed in time: the call knows that of its own, and extends the claim of one that has to
- * wait, which tells any other instance.
+ * Finds the ticks that one call is to run, by their claims. With `catchUp`, it claims each tick of the schedule.
+ * Without it, a tick is due if it was claimed in time: the call knows that of its own, and extends the claim of one
+ * that has to wait, which tells any other instance.
  */
 export class WaitingTicks {
   /** Who has claimed the call's own tick. */

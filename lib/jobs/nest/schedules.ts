@@ -70,8 +70,7 @@ export class CronSchedule implements Schedule {
 
   get implicitZone(): string | undefined {
     const { timeZone, utcOffset } = this.options;
-    if ((timeZone ?? utcOffset ?? undefined) !== undefined || !this.registry.doesExist('cron', this.name))
-      return undefined;
+    if (timeZone || typeof utcOffset === 'number' || !this.registry.doesExist('cron', this.name)) return undefined;
     return dependsOnZone(this.registry.getCronJob(this.name)) ? localZone() : undefined;
   }
 

@@ -92,7 +92,7 @@ describe('the list of failed ticks', () => {
     [new Error(`a\tb\n\0${'😀'.repeat(1e6)}`), /^a\\u0009b\\u000a\\u0000😀.{270,}$/s],
     [{ code: 7 }, /code: 7/],
   ])('has the error on one bounded line (%#)', async (error, text) => {
-    work = () => Promise.reject(error);
+    work = () => Promise.reject(error as Error);
     const locks = (await start('a', { catchUp: '1h' })).get(LockService);
     await advanceTo(minute(1.5));
     const listed = (await failedTicks(locks))[0]!.error!;

@@ -86,7 +86,7 @@ it('runs each local time once, both passes of an hourly job, and a skipped hour,
     hours: fc.option(fc.subarray([0, 1, 2, 3, 4, 23], { minLength: 1, maxLength: 2 }), { freq: 4 }),
     secondStart: fc.integer({ min: -90, max: 90 }),
   });
-  const property = fc.asyncProperty(cases, async ({ timeZone, season, minute, hours, secondStart }) => {
+  const property = fc.property(cases, async ({ timeZone, season, minute, hours, secondStart }) => {
     const [local, change] = [localTimeIn(timeZone), changeOf(timeZone, season)];
     const [start, end] = [change - 5 * HOUR + MINUTE, change + 5 * HOUR + MINUTE];
     const has = (time: number) =>
