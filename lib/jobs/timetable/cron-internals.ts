@@ -128,8 +128,7 @@ function nextAfterIn(schedule: CronTime): NextAfter {
     hasFixedHours: Object.keys(schedule.hour).length < 24,
     after: (time: number) => schedule.getNextDateFrom(at(utc, time)).toMillis(),
     offsetAt: (time: number) => at(zoned, time).offset * MINUTE_MS,
-    // The timer fires then, and `cron` chooses differently in the north and in the south.
-    substituteAt: (change: number) => Math.max(change, schedule.getNextDateFrom(at(zoned, change - 1)).toMillis()),
+    firingAfter: (time: number) => schedule.getNextDateFrom(at(zoned, time)).toMillis(),
   };
   return (time) => tickAfter(local, time);
 }

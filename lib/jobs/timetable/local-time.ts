@@ -8,8 +8,8 @@ export interface LocalSchedule {
   after(local: number): number;
   /** Returns the zone's offset from UTC at an instant. */
   offsetAt(time: number): number;
-  /** Returns the instant that stands in for the local times which a change of the clocks has skipped. */
-  substituteAt(change: number): number;
+  /** Returns when a timer that is set at an instant fires. */
+  firingAfter(time: number): number;
 }
 
 const SECOND_MS = 1_000;
@@ -28,7 +28,9 @@ export function tickAfter(schedule: LocalSchedule, time: number): number {
     if (change === undefined) return next;
     const [before, after] = [schedule.offsetAt(change - 1), schedule.offsetAt(change)];
     const isSkipped = schedule.after(change - 1 + before) < change + after;
-    const substitute = isSkipped ? schedule.substituteAt(change) : -Infinity;
+    const firing = isSkipped ? schedule.firingAfter(change - SECOND_MS) : -Infinity;
+    // The tick is when the timer fires, which differs between the north and the south, unless that leaves it out.
+    const substitute = isSkipped && (firing < change || firing >= change + after - before) ? change : firing;
     if (substitute > time) return substitute;
     const repeated = schedule.hasFixedHours ? Math.max(0, before - after) : 0;
     [from, checked] = [Math.max(from, change - 1 + repeated), change];
