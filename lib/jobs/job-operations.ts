@@ -3,7 +3,7 @@ import type { Backend } from '../core/engine/backend/backend.js';
 import { canonicalKey, checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
-import { CONTROL_PREFIX, needsAttention, type Failure } from './durable/control.js';
+import { CONTROL_PREFIX, LAST_REQUEST, needsAttention, type Failure } from './durable/control.js';
 import { cursorOf } from './durable/cursor.js';
 import { durableId } from './durable/durable-progress.js';
 import { JobControls } from './durable/job-controls.js';
@@ -90,20 +90,26 @@ export class OperatedJob {
     return this.#controls.setPaused(this.runtime.wallClock());
   }
 
-  resume(): Promise<void> {
-    return this.#controls.setPaused(undefined);
+  async resume(): Promise<void> {
+    await this.#controls.setPaused(undefined);
+    await this.#signal();
   }
 
   /** @throws LockOptionsError if the tick is not listed */
   async rerun(tick: number, callSite: string): Promise<void> {
     for (let listed; (listed = await this.#controls.find(tick));) {
-      if (listed.value.rerun !== undefined) return this.#controls.recount();
-      if (await this.#controls.change(listed, { rerun: 'requested' })) return;
+      if (listed.value.rerun !== undefined) return this.#controls.recount().then(() => this.#signal());
+      if (await this.#controls.change(listed, { rerun: 'requested' })) return this.#signal();
     }
     throw optionError(
       callSite,
       `the job "${this.key}" has no failed tick of ${new Date(tick).toISOString()}. It may have succeeded since. Pass the time of a tick that is listed`,
     );
+  }
+
+  /** If another request replaces it first, that one stands for both. */
+  async #signal(): Promise<void> {
+    await this.#store.replace(LAST_REQUEST, await this.#store.read(LAST_REQUEST), {});
   }
 
   async #exists(): Promise<boolean> {

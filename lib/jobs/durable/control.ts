@@ -43,7 +43,16 @@ export interface Failure {
 export const needsAttention = (control: Control | undefined): control is Control =>
   control !== undefined && (control.paused !== undefined || control.slots > 0);
 
-export const isControlKey = (key: string): boolean => key.startsWith(CONTROL_PREFIX) || key.startsWith(FAILURE_PREFIX);
+/** Replaced after each resume or rerun of any job, so that an instance with thousands of them need not read each. */
+export const LAST_REQUEST: Place<object> = {
+  key: `${CLAIM_PREFIX}<request>`,
+  encode: (fields) => encodeLabel(fields, ''),
+  decode: (label) => decodeLabel(label)?.fields,
+  ttl: () => DAY_MS,
+};
+
+export const isControlKey = (key: string): boolean =>
+  [CONTROL_PREFIX, FAILURE_PREFIX, LAST_REQUEST.key].some((prefix) => key.startsWith(prefix));
 
 const CONTROL: Omit<Place<Control>, 'key'> = {
   encode: (control) => encodeLabel(control, ''),

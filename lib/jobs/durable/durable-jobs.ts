@@ -56,7 +56,12 @@ export class DurableJobs implements DurableContext {
   /** The watch repeats the request without its tick, so it runs no tick that the application has not reached. */
   onControl({ id, backend, request }: DurableProgress<unknown>, control: Control | undefined): void {
     const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined }, control?.paused);
-    this.controlWatch.set(id, request.horizon, needsAttention(control) && !request.isStopped() ? look : undefined);
+    this.controlWatch.set(
+      backend,
+      id,
+      request.horizon,
+      needsAttention(control) && !request.isStopped() ? look : undefined,
+    );
   }
 
   async #look(backend: Backend, request: DurableRequest<unknown>, pausedSince: number | undefined): Promise<void> {

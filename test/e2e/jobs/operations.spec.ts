@@ -271,6 +271,19 @@ describe('a job of runJob()', () => {
     expect([runs, tenants]).toEqual([['1#1', '2#1', '1#2'], Array(3).fill('north')]);
   });
 
+  it('is rerun within seconds among a thousand that have failed', async () => {
+    const locks = (await fleet.start('a', [])).get(LockService);
+    work = failing('0#1', '0#2');
+    const options = { tick: new Date(START), retries: 1, retryDelay: 0 };
+    await Promise.allSettled(
+      Array.from({ length: 1_000 }, (_, id) => locks.runJob(`report:${id}`, options, () => record(locks))),
+    );
+    runs = [];
+    for (const id of [500, 999]) await locks.rerunJob(`report:${id}`, START);
+    await elapse(2_100);
+    expect(runs).toEqual(['0#3', '0#3']);
+  });
+
   it('is not polled while it is healthy', async () => {
     const { store } = fleet.locks.options;
     const inspect = jest.fn<LockStore['inspect']>((key) => store.inspect(key));

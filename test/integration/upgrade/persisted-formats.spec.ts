@@ -199,11 +199,14 @@ describe('in every store', () => {
     await service.pauseJob('report');
     await service.rerunJob('report', TICK);
     expect(
-      ['<control>:report', '<failure>:report:0', '<failure>:report:retry'].map((key) => locks.holder(`<tick>:${key}`)),
+      ['<control>:report', '<failure>:report:0', '<failure>:report:retry', '<request>'].map((key) =>
+        locks.holder(`<tick>:${key}`),
+      ),
     ).toEqual([
       '{"v":1,"paused":946695600000,"slots":1,"rerun":true} ',
       '{"v":1,"tick":946695600000,"attempt":2,"state":"failed","rerun":"requested"} web-1\tno bank',
       '{"v":1,"tick":946695600000,"attempt":1,"state":"failed"} web-1\tno bank',
+      '{"v":1} ',
     ]);
   });
 
