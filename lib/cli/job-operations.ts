@@ -17,18 +17,18 @@ export async function operateJob(
   const name = `"${printable(key)}"`;
   if (command === 'pause') {
     await (await find()).pause();
-    return print(`${name} is paused until: resume KEY. A run that has started goes on.`);
+    return print(`${name} is paused until you run resume. A run that has started goes on.`);
   }
   if (command === 'resume') {
     await (await find()).resume();
-    return print(`${name} is not paused. Its missed ticks run as far as its catchUp reaches.`);
+    return print(`${name} was resumed. Its missed ticks run as far as its catchUp reaches.`);
   }
   if (command === 'rerun') {
     const [tick, job] = [tickIn(options.tick), await find()];
     await job.rerun(tick, command);
     const when =
       (await job.status()).pausedAt === undefined ? 'an instance with the job is free' : 'the job is resumed';
-    return print(`The tick of ${name} runs again as soon as ${when}. A success removes it from: failures KEY.`);
+    return print(`The tick of ${name} runs again as soon as ${when}. A success removes it from the list of failures.`);
   }
 
   const { limit } = options;

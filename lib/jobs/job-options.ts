@@ -209,7 +209,7 @@ function checkedDelay(delayOf: RetryDelay, callSite: string): DurableSettings['r
       return delay !== false && readDelay(delay, 'retryDelay', callSite);
     } catch (cause) {
       const problem = 'the function retryDelay must return a duration or false, so this retry follows in 10 s';
-      report(optionError(callSite, `${problem} (${detailOf(cause)})`, cause));
+      report(optionError(callSite, `${problem} (${detailOf(cause).replace(`${callSite}: `, '')})`, cause));
       return DEFAULT_RETRY_DELAY_MS;
     }
   };

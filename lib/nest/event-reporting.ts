@@ -91,7 +91,8 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
       shutdown: 'the application is shutting down. Its ticks run only if another instance is up',
       overlap: `a run is still in progress on ${holder}. If runs can hang, see ${section('Preventing overlap', 'guides/jobs.md')}`,
       coalesced: `a later tick runs in place of those since ${timeOf(scheduledAt)}`,
-      paused: 'it is paused until resumeJob(), or its timer was stopped',
+      paused: 'it is paused, and runs again after resumeJob() or the command resume',
+      stopped: 'its timer was stopped while the tick waited',
       late: 'this instance reached the tick more than maxDelay after its scheduled time',
       expired: `its ticks that are older than catchUp will not run, starting with that of ${timeOf(scheduledAt)}`,
     }[reason];

@@ -191,7 +191,7 @@ export class DurableCall<T> {
     const skip = this.#skip ?? (plainClaimant && { reason: 'claimed' as const, holder: plainClaimant.holder });
     if (skip?.reason === 'claimed') context.headStart.record(job, skip.holder === context.runtime.engine.label);
     if (skip === undefined && isStopping && hasCatchUp) return;
-    const reason = isStopping ? 'shutdown' : isHalted ? 'paused' : hasCatchUp ? 'expired' : 'late';
+    const reason = isStopping ? 'shutdown' : isHalted ? 'stopped' : hasCatchUp ? 'expired' : 'late';
     this.progress.emit('jobSkipped', { scheduledAt, reason, ...skip });
   }
 

@@ -97,10 +97,10 @@ export interface LockEvents {
     /**
      * `claimed`: `holder` has claimed the tick. `overlap`: `holder` is still running the job. `late`: `maxDelay` has
      * passed. `expired`: this tick, and maybe later ones, are older than `catchUp`. `coalesced`: a later tick runs in
-     * place of them. `paused`: the job is paused, or its timer was stopped. `shutdown`: the application is shutting
-     * down.
+     * place of them. `paused`: an operator has paused the job. `stopped`: its timer was stopped while the tick waited.
+     * `shutdown`: the application is shutting down.
      */
-    readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'coalesced' | 'paused' | 'shutdown';
+    readonly reason: 'claimed' | 'overlap' | 'late' | 'expired' | 'coalesced' | 'paused' | 'stopped' | 'shutdown';
     readonly holder?: string | undefined;
   };
   /**
