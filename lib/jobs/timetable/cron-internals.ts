@@ -37,9 +37,10 @@ const MINUTE_MS = 60_000;
 
 /**
  * The results of searches, by schedule, direction and second. A search takes milliseconds, and thousands of jobs can be
- * due together, whether they share a `CronJob` or each has its own.
+ * due together, whether they share a `CronJob` or each has its own. Each class of `CronTime` has its own results,
+ * because an application can have two versions of `cron`.
  */
-const searchResults = new ForgetfulMap<string, number>(1_000);
+const searchResults = new WeakMap<object, Map<string, number>>();
 
 /**
  * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
@@ -111,8 +112,9 @@ function search(job: Pick<CronJobLike, 'cronTime'>, time: number, kind: keyof ty
   // The names of the properties that hold the time zone depend on the version of `cron`.
   const settings = Object.entries(schedule).filter(([, value]) => typeof value !== 'object');
   const id = `${kind} ${Math.floor(time / CRON_RESOLUTION_MS)} ${settings.join()}`;
-  const found = searchResults.get(id) ?? SEARCHES[kind](schedule, time);
-  searchResults.set(id, found);
+  const results = searchResults.getOrInsertComputed(schedule.constructor, () => new ForgetfulMap(1_000));
+  const found = results.get(id) ?? SEARCHES[kind](schedule, time);
+  results.set(id, found);
   return found;
 }
 
