@@ -19,4 +19,6 @@ const poll = setInterval(() => {
   process.kill(process.pid, 'SIGTERM');
 }, PARENT_POLL_MS).unref();
 
+// A local Redis has neither an append-only file nor a replica, which the sample's durable job needs in production.
+process.env.NODE_ENV ??= 'development';
 await import(new URL('dist/main.js', sample).href);
