@@ -55,7 +55,9 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
 
   test('the root entry loads no store and no feature', () => {
     expect(
-      sourcesLoadedBy('index').filter((source) => !/^lib\/(core\/|nest\/|sql-access\/|utils\/|[^/]+$)/.test(source)),
+      sourcesLoadedBy('index').filter(
+        (source) => !/^lib\/(core\/|jobs\/|nest\/|sql-access\/|utils\/|[^/]+$)/.test(source),
+      ),
     ).toEqual([]);
   });
 

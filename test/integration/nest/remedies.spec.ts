@@ -9,11 +9,19 @@ import {
 import { describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, type ModuleMetadata, type Type } from '@nestjs/common';
 import { GrpcStreamCall, GrpcStreamMethod } from '@nestjs/microservices';
-import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { addAbortSignal, PassThrough, type Readable } from 'node:stream';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
-import { DistributedLock, LockKey, lockKey, LockService, OnOneInstance, type LockStore } from '../../../lib/index.js';
+import {
+  DispatchJobs,
+  DistributedLock,
+  LockKey,
+  lockKey,
+  LockService,
+  OnOneInstance,
+  type LockStore,
+} from '../../../lib/index.js';
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { pages } from '../../support/documentation.js';
@@ -184,7 +192,7 @@ describe('on three instances', () => {
       }
       return Reports;
     });
-    expect(message).toMatch(/runJob\(\).* with the scheduled time as its tick/);
+    expect(message).toMatch(/runJob\(\).* from a method with @DispatchJobs\(\)/);
     expect(message).not.toMatch(/@DistributedLock|Date/);
 
     const sent: string[] = [];
@@ -194,17 +202,14 @@ describe('on three instances', () => {
       /** The instances reach a tick at different times, so that a lock alone would let each of them send. */
       private readonly delay = 100 * started++;
 
-      constructor(
-        private readonly locks: LockService,
-        private readonly scheduler: SchedulerRegistry,
-      ) {}
+      constructor(private readonly locks: LockService) {}
 
-      @Cron(EVERY_SECOND, { name: 'reports' })
+      @Cron(EVERY_SECOND)
+      @DispatchJobs()
       async sendAll() {
         await elapse(this.delay);
-        const tick = this.scheduler.getCronJob('reports');
         for (const tenant of ['north', 'south'])
-          await this.locks.runJob(lockKey`report:${tenant}`, { tick }, () => sent.push(tenant));
+          await this.locks.runJob(lockKey`report:${tenant}`, {}, () => sent.push(tenant));
       }
     }
     await elapse(1_500 - (Date.now() % 1_000));
