@@ -174,9 +174,9 @@ const RULES = {
   stores: rules.optional(severalStores),
   defaultStore: rules.optional(rules.storeName),
   independent: rules.withDefault(false, rules.bool),
-  startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
+  startupTimeout: rules.withDefault(DEFAULT_STARTUP_TIMEOUT, rules.lifetime({ min: 0 })),
   lazyConnect: rules.withDefault(false, rules.bool),
-  shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
+  shutdownTimeout: rules.withDefault(DEFAULT_SHUTDOWN_TIMEOUT, rules.lifetime({ min: 0 })),
   handOff: rules.withDefault(
     {},
     nested("an object: { max: 100, time: '25ms' }", {

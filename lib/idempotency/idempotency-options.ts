@@ -6,7 +6,6 @@ import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {
   DEFAULT_TTL_MS,
-  fallsBackToDefault,
   hasMethod,
   isObject,
   nested,
@@ -14,6 +13,7 @@ import {
   readOptions,
   refuseUnknown,
   requireOptions,
+  RETENTION,
   rules,
   type Duration,
   type RulesFor,
@@ -40,9 +40,7 @@ export interface IdempotencyOutcome {
 
 export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /**
-   * How long a result is kept and replayed to calls with the same key, at most 365 days.
-   *
-   * On a module or a decorator, it needs a unit.
+   * How long a result is kept and replayed to calls with the same key, at most 365 days. It needs a unit.
    *
    * @default '24h'
    */
@@ -265,9 +263,9 @@ export const DEFAULT_STORE = 'default';
 
 /** The options that the module sets for all calls, and that a call can override. */
 const SHARED_RULES = {
-  retain: rules.withDefault(24 * 3_600_000, rules.duration({ min: 1 })),
-  lockTtl: rules.optional(rules.duration({ min: 100 })),
-  maxHold: rules.withDefault(Infinity, rules.duration({ min: 1, infinite: true })),
+  retain: rules.withDefault('24h', rules.duration(RETENTION)),
+  lockTtl: rules.optional(rules.lifetime({ min: 100 })),
+  maxHold: rules.withDefault(Infinity, rules.lifetime({ min: 1, infinite: true })),
   wait: rules.optional(rules.duration({ min: 0, infinite: true })),
   // Limited, unlike that of locks: a client chooses how often it repeats a request, and each waiter keeps its payload.
   maxWaiters: rules.withDefault(100, rules.limit),
@@ -328,9 +326,9 @@ const MODULE_RULES = {
       `${name} contains ${show(unsafe)}, which belongs to one response and is never replayed. Remove it`,
     );
   },
-  startupTimeout: rules.durationOr(DEFAULT_STARTUP_TIMEOUT, 0),
+  startupTimeout: rules.withDefault(DEFAULT_STARTUP_TIMEOUT, rules.lifetime({ min: 0 })),
   lazyConnect: rules.withDefault(false, rules.bool),
-  shutdownTimeout: rules.durationOr(DEFAULT_SHUTDOWN_TIMEOUT, 0),
+  shutdownTimeout: rules.withDefault(DEFAULT_SHUTDOWN_TIMEOUT, rules.lifetime({ min: 0 })),
   telemetry: rules.optional(rules.having<LockTelemetry>('the result of openTelemetry()', 'attachIdempotency')),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
@@ -408,12 +406,8 @@ export function readCallOptions(
   if (Object.keys(options).length === 0) return defaults;
   const shape = { callSite, example: CALL_EXAMPLE, isCall };
   refuseUnknown(options, shape, [...Object.keys(CALL_RULES), 'fingerprint', 'serialize', 'deserialize', ...ownNames]);
-  const fallbackOf = (name: string) => (name === 'retain' ? defaults.retain : (defaults.lockTtl ?? DEFAULT_TTL_MS));
-  const set = Object.entries(options).filter(
-    ([name, value]: [string, unknown]) =>
-      value !== undefined && !(isCall && fallsBackToDefault(name, value, fallbackOf(name), callSite)),
-  );
-  const read = readOptions(shape, CALL_RULES, Object.fromEntries(set));
+  const set = Object.entries(options).filter(([, value]: [string, unknown]) => value !== undefined);
+  const read = readOptions(shape, CALL_RULES, options);
   return { ...defaults, ...Object.fromEntries(set.map(([name]) => [name, read[name as keyof CallSettings]])) };
 }
 

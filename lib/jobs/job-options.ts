@@ -76,7 +76,7 @@ export interface OnOneInstanceOptions extends JobOptions {
    * The time between a failure and its retry. Default: `'10s'`.
    *
    * A function receives the attempt that has failed, from 1, and its error, which after a crash is a `LockLostError`.
-   * It returns the time, or `false` to end the retries early.
+   * It returns the time, such as `` `${ms}ms` ``, or `false` to end the retries early.
    */
   readonly retryDelay?: Duration | ((attempt: number, error: unknown) => Duration | false);
 }
@@ -112,21 +112,21 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
 
 export const JOB_RULES = { key: rules.optional(checkJobKey), store: rules.optional(rules.storeName) };
 type RetryDelay = Extract<OnOneInstanceOptions['retryDelay'], (...args: never[]) => unknown>;
-const readDelay = rules.duration({ min: 0 });
+const readDelay = rules.lifetime({ min: 0 });
 const readRetryDelay: Rule<number | RetryDelay> = (value, name, callSite) =>
   typeof value === 'function' ? (value as RetryDelay) : readDelay(value, name, callSite);
 export const CLAIM_RULES = {
-  maxClockSkew: rules.durationOr('1m', 0),
-  maxDelay: rules.durationOr('1m', 1_000),
-  catchUp: rules.optional(rules.duration({ min: 1_000 })),
+  maxClockSkew: rules.withDefault('1m', rules.lifetime({ min: 0 })),
+  maxDelay: rules.withDefault('1m', rules.lifetime({ min: 1_000 })),
+  catchUp: rules.optional(rules.lifetime({ min: 1_000 })),
   coalesce: rules.withDefault(false, rules.bool),
   retries: rules.optional(rules.limit),
   retryDelay: rules.optional(readRetryDelay),
 };
 const DEFAULT_RETRY_DELAY_MS = 10_000;
 export const LOCK_RULES = {
-  ttl: rules.optional(rules.duration({ min: 10 })),
-  maxHold: rules.optional(rules.duration({ min: 1, infinite: true })),
+  ttl: rules.optional(rules.lifetime({ min: 10 })),
+  maxHold: rules.optional(rules.lifetime({ min: 1, infinite: true })),
 };
 /** The lock validates it, before the tick is claimed. */
 const LOCK_DURATION = rules.must<Duration | undefined>('a duration', () => undefined);

@@ -1,13 +1,14 @@
 import type { Clock, Timer } from '../core/contract/index.js';
+import { parseDuration, type Duration } from '../core/options/duration.js';
 import { endOfTurn } from '../utils/end-of-turn.js';
 
 /** A clock that advances only when the test calls `advance()`. */
 export interface ManualClock extends Clock {
   /**
-   * Advances by `ms` and runs the due timers in order. Promises that a timer resolves settle before the next timer
-   * runs.
+   * Advances by a duration, and runs the due timers in order. Promises that a timer resolves settle before the next
+   * timer runs.
    */
-  advance(ms: number): Promise<void>;
+  advance(by: Duration): Promise<void>;
   /** The number of pending timers. */
   readonly timers: number;
 }
@@ -54,8 +55,8 @@ export function manualClock(): ManualClock {
       alarms.add(alarm);
       return { cancel: () => void alarms.delete(alarm) };
     },
-    async advance(ms) {
-      const end = now + ms;
+    async advance(by) {
+      const end = now + (typeof by === 'number' ? by : parseDuration(by, { min: 0 }, 'the time', 'advance()'));
       await endOfTurn();
       for (let alarm = nextBefore(end); alarm !== undefined; alarm = nextBefore(end)) {
         alarms.delete(alarm);

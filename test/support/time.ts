@@ -41,5 +41,5 @@ export class Gate {
   }
 }
 
-/** Gives milliseconds their unit, without which a short duration may be taken for seconds. */
+/** Gives milliseconds their unit, which a lifetime needs unless it is whole seconds. */
 export const inMs = (ms: number): string | number => (ms === Infinity ? ms : `${ms}ms`);

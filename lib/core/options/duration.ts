@@ -1,26 +1,20 @@
 import ms from 'ms';
+import { isTemporal, typeOf } from '../../utils/plain-data.js';
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
-import { fallsBackToDefault, warnOfUnit } from './units.js';
 
 /**
- * A string in the format of the `ms` package, such as `'500ms'`, `'30s'`, `'5m'` or `'1.5h'`, or a number of
- * milliseconds. On a module, a store or a decorator, a number that may be meant as seconds, such as 30, is refused.
+ * A string in the format of the `ms` package, such as `'500ms'`, `'30s'` or `'1.5h'`, a `Temporal.Duration`, or a
+ * number of milliseconds.
  *
- * These numbers are refused there, also as strings from an environment variable:
- *
- * - those from 1 to 999, or from 1 to 99 for `wait`, `commandTimeout` and `connectTimeout`
- * - those that are round as seconds but not as milliseconds, such as 1800, 3600 and 86400
- * - every number for `retain`
- *
- * Intervals that are usually short, such as `pollInterval` and `handOff.time`, accept any number.
- *
- * A single call is not refused, because it may compute its durations, as in `deadline - Date.now()`. A number of the
- * first two kinds counts as milliseconds there, and the process warns once if it can end a lock or a record early. For
- * `lockTtl`, the `ttl` of a renewed lock, and a `retain` that is a multiple of 60, the default applies instead if it is
- * longer.
+ * Other libraries take seconds. So a lifetime without a unit, such as a `ttl`, must be whole seconds in milliseconds,
+ * like `30_000`, and `retain` always needs a unit. Write a computed value as `` `${ms}ms` ``.
  */
-export type Duration = number | (string & {}) | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+export type Duration =
+  | number
+  | (string & {})
+  | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`
+  | { readonly [Symbol.toStringTag]: 'Temporal.Duration' };
 
 /** One year: longer than any practical lock, and within the range that every store supports. */
 const MAX_DURATION_MS = 365 * 24 * 60 * 60 * 1000;
@@ -30,7 +24,14 @@ export interface DurationRule {
   readonly min: number;
   /** Whether `Infinity` is allowed. */
   readonly infinite?: boolean;
+  /** Whether a positive number of milliseconds is refused without a unit. Default: none is. */
+  readonly needsUnit?: (ms: number) => boolean;
 }
+
+/** A lifetime ends a lock, or the wait for a piece of work. Read as milliseconds, seconds would end it far too early. */
+export const LIFETIME = { needsUnit: (ms: number): boolean => ms % 1_000 !== 0 };
+/** The usual times of a record are round in both units, like 2,592,000 s. */
+export const RETENTION: DurationRule = { min: 1, needsUnit: () => true };
 
 /**
  * Parses a duration into milliseconds.
@@ -38,24 +39,41 @@ export interface DurationRule {
  * @throws LockOptionsError if `value` is not a duration, or is outside the limits of `rule`
  */
 export function parseDuration(value: unknown, rule: DurationRule, name: string, callSite: string): number {
-  const parsed = toMilliseconds(value);
+  const isDuration = isTemporal(value) && typeOf(value) === 'Temporal.Duration';
+  const refusal = (problem: string): LockOptionsError =>
+    new LockOptionsError(`${callSite}: ${name} is ${isDuration ? String(value) : show(value)}, ${problem}.`);
+  const parsed = isDuration ? totalOf(value as Temporal.Duration) : toMilliseconds(value);
+  if (isDuration && parsed === undefined)
+    throw refusal('but months and years have no fixed length. Write them in days');
   // The package `ms` ignores case, and has no months.
   if (typeof value === 'string' && parsed !== undefined && value.trimEnd().endsWith('M')) {
-    throw new LockOptionsError(
-      `${callSite}: ${name} is ${show(value)}, which can mean minutes or months. Write minutes with a small m, and months in days, as in '30d'.`,
-    );
+    throw refusal("which can mean minutes or months. Write minutes with a small m, and months in days, as in '30d'");
   }
+  if (rule.needsUnit) refuseBareNumber(value, rule.needsUnit, name, callSite);
   if (
     parsed !== undefined &&
     parsed >= rule.min &&
     (parsed <= MAX_DURATION_MS || (rule.infinite && parsed === Infinity))
-  ) {
-    warnOfUnit(name, value, callSite);
+  )
     return parsed;
-  }
+  throw refusal(
+    `but must be a duration from ${rule.min} ms to 365 days` +
+      `${rule.infinite ? ', or Infinity' : ''}, such as '500ms', '30s' or '5m'`,
+  );
+}
+
+/** @throws LockOptionsError for a number that needs a unit, also as the text of an environment variable */
+export function refuseBareNumber(
+  value: unknown,
+  needsUnit: (ms: number) => boolean,
+  name: string,
+  callSite: string,
+): void {
+  const number = typeof value === 'number' || typeof value === 'string' ? Number(value) : NaN;
+  if (!(number > 0 && number < Infinity && needsUnit(number))) return;
   throw new LockOptionsError(
-    `${callSite}: ${name} is ${show(value)}, but must be a duration from ${rule.min} ms to 365 days` +
-      `${rule.infinite ? ', or Infinity' : ''}: a number of milliseconds, or a string such as '500ms', '30s' or '5m'.`,
+    `${callSite}: ${name} is ${number}, without a unit. Write '${number}s' for seconds, or '${number}ms' for milliseconds. ` +
+      'Give a computed value its unit too, as in `${value}ms`.',
   );
 }
 
@@ -65,8 +83,13 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
  * @param fallback its default, in ms
  */
 export function parseRetain(value: unknown, fallback: number, callSite: string): number {
-  if (value === undefined || fallsBackToDefault('retain', value, fallback, callSite)) return fallback;
-  return Math.ceil(parseDuration(value, { min: 1 }, 'retain', callSite));
+  return value === undefined ? fallback : Math.ceil(parseDuration(value, RETENTION, 'retain', callSite));
+}
+
+/** A day has 24 hours, as in `'1d'`. */
+function totalOf(duration: Temporal.Duration): number | undefined {
+  if (duration.years !== 0 || duration.months !== 0) return undefined;
+  return duration.with({ weeks: 0, days: 7 * duration.weeks + duration.days }).total('milliseconds');
 }
 
 function toMilliseconds(value: unknown): number | undefined {

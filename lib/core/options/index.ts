@@ -4,4 +4,3 @@ export * from './read-options.js';
 export { hasMethod, isObject, methodsMissing, optionError, type Rule, type RulesFor, type Values } from './rules.js';
 export * as rules from './rules.js';
 export * from './server-url.js';
-export { fallsBackToDefault } from './units.js';

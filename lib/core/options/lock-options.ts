@@ -5,11 +5,10 @@ import type { Duration } from './duration.js';
 import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';
-import { fallsBackToDefault } from './units.js';
 
 /**
- * Options for one acquisition. They are independent: setting one never changes another. Durations are milliseconds or
- * strings such as `'30s'`. Options set on `LockModule` replace the defaults stated here.
+ * Options for one acquisition. They are independent: setting one never changes another. Options set on `LockModule`
+ * replace the defaults stated here.
  */
 export interface AcquireOptions {
   /**
@@ -261,11 +260,11 @@ const LOCK_RULES = {
   mode: ((value, name, callSite) =>
     modeRule(value, name, callSite) === 'shared' ? SHARED : EXCLUSIVE) as Rule<LockMode>,
   permits: rules.count(1),
-  ttl: rules.duration({ min: 10 }),
+  ttl: rules.lifetime({ min: 10 }),
   renew: rules.bool,
   wait: rules.duration({ min: 0, infinite: true }),
-  maxHold: rules.duration({ min: 1, infinite: true }),
-  minHold: rules.duration({ min: 0 }),
+  maxHold: rules.lifetime({ min: 1, infinite: true }),
+  minHold: rules.lifetime({ min: 0 }),
   maxWaiters: rules.limit,
   store: rules.storeName,
   guarantee: rules.oneOf('efficiency', 'correctness'),
@@ -319,11 +318,8 @@ export function resolveOptions(
   const options = requireOptions(given, callSite, example);
   refuseUnknown(options, { callSite, example }, allowed);
   const checked: Record<string, unknown> = {};
-  const renews = given.renew ?? base.renew;
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || (renews && fallsBackToDefault(name, value, base.ttl ?? DEFAULT_TTL_MS, callSite)))
-      continue;
-    checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
+    if (value !== undefined) checked[name] = LOCK_RULES[name as keyof ResolvedLockOptions](value, name, callSite);
   }
   if (checked['permits'] !== undefined) {
     if (checked['mode'] !== undefined) throw optionError(callSite, 'both mode and permits are given. Give one');

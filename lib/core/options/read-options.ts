@@ -1,7 +1,7 @@
 import { showKind, withoutSecrets } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
+import { refuseBareNumber } from './duration.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
-import { requireUnits } from './units.js';
 
 /** Constraints on an options object as a whole, and the context for its error messages. */
 interface OptionsShape {
@@ -13,12 +13,15 @@ interface OptionsShape {
   readonly either?: readonly [own: string, address: string];
   /** Options that are valid only with the address, each mapped to advice for users who pass their own client. */
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
-  /** Whether the options are those of one call, which may compute its durations. */
+  /** Whether the options are those of one call, which may compute its timeouts. */
   readonly isCall?: boolean;
 }
 
 /** The advice for an option that is probably read from an unset environment variable. */
 export const CHECK_VARIABLE = 'Check the variable that it comes from';
+
+/** Declared without a unit, these must be 0 or at least 100 ms. */
+const TIMEOUTS = ['wait', 'commandTimeout', 'connectTimeout'];
 
 type Given = Readonly<Record<string, unknown>>;
 
@@ -42,7 +45,7 @@ export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, opti
       if (given[name] !== undefined) throw optionError(callSite, `${name} is for ${address}. ${instead}`);
     }
   }
-  if (!shape.isCall) requireUnits(given, callSite);
+  for (const name of shape.isCall ? [] : TIMEOUTS) refuseBareNumber(given[name], (ms) => ms < 100, name, callSite);
   return applyRules(rules, given, callSite);
 }
 

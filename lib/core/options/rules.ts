@@ -1,7 +1,7 @@
 import { show, showKind } from '../../utils/show.js';
 import type { Clock, LockStore } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
-import { parseDuration, type Duration, type DurationRule } from './duration.js';
+import { LIFETIME, parseDuration, type Duration, type DurationRule } from './duration.js';
 
 /**
  * Validates one option and returns its parsed value. `value` is `undefined` if the option is not set; `name` and
@@ -55,6 +55,11 @@ export function withDefault<T>(fallback: unknown, rule: Rule<T>): Rule<T> {
 /** Creates a rule that parses a duration into milliseconds. */
 export function duration(limits: DurationRule): Rule<number> {
   return (value, name, callSite) => parseDuration(value, limits, name, callSite);
+}
+
+/** Like {@link duration}, for a lifetime: without a unit, it must be whole seconds. */
+export function lifetime(limits: DurationRule): Rule<number> {
+  return duration({ ...limits, ...LIFETIME });
 }
 
 /** Creates a rule that parses a duration into milliseconds, with `fallback` as its default. */

@@ -123,7 +123,7 @@ describe.each(['this process', 'another process'])('with repeats in %s', (where)
     const { idempotency, records, repeat } = await startBoth();
     jest.spyOn(records, 'release').mockImplementationOnce(down);
     const extend = jest.spyOn(records, 'extend').mockImplementation(() => elapse(500).then(down));
-    void idempotency.run('k', { lockTtl: 2_700 }, hang);
+    void idempotency.run('k', { lockTtl: '2700ms' }, hang);
     await elapse(MAX_HOLD + 200);
     expect(await repeat(() => 'repeat', 0)).toBe('repeat');
     await elapse(60_000);

@@ -1,14 +1,14 @@
-import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import type { DynamicModule } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { parseRetain } from '../../../lib/core/options/index.js';
+import { DatabaseSync } from 'node:sqlite';
+import { fencedKey } from '../../../lib/fencing/index.js';
 import { IdempotencyModule, IdempotencyService, Idempotent } from '../../../lib/idempotency/index.js';
 import {
   createLockService,
   DistributedLock,
   LeaderElection,
   LockModule,
-  LockService,
   OnOneInstance,
   WithoutOverlapping,
   type Lock,
@@ -17,6 +17,7 @@ import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index
 import { memoryRecords, memoryStore } from '../../../lib/stores/memory/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { fakeLockService, manualClock } from '../../../lib/testing/index.js';
+import { onceInTransaction } from '../../../lib/transaction/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 
 async function compile(module: DynamicModule) {
@@ -64,7 +65,9 @@ describe('a declared duration', () => {
     ['DistributedLock', 'ttl', 30],
     ['DistributedLock', 'maxHold', 3_600],
     ['DistributedLock', 'minHold', 300],
-    ['DistributedLock', 'minHold', 2_592_000],
+    ['DistributedLock', 'minHold', 1_234],
+    ['LockModule', 'ttl', '1500'],
+    ['OnOneInstance', 'catchUp', 86_401],
     ['Idempotent', 'retain', 3_600],
     ['Idempotent', 'retain', '604800'],
     ['OnOneInstance', 'maxClockSkew', 60],
@@ -79,12 +82,13 @@ describe('a declared duration', () => {
       message: expect.stringContaining(`${name} is ${value}, without a unit. Write '${value}s' for seconds`),
     });
     await declare(where, name, `${value}ms`);
+    await declare(where, name, Temporal.Duration.from({ milliseconds: Number(value) }));
   });
 
   it.each([
     ['LockModule', 'ttl', 30_000],
     ['LockModule', 'ttl', 90_000],
-    ['LockModule', 'ttl', '1500'],
+    ['LockModule', 'ttl', '2000'],
     ['LockModule', 'maxHold', 86_400_000],
     ['LockModule', 'wait', 0],
     ['LockModule', 'wait', 300],
@@ -102,67 +106,121 @@ describe('a declared duration', () => {
 });
 
 describe('the duration of one call', () => {
-  const leaseOf = (lock: Lock) => Math.ceil(lock.remaining() / 1_000);
-  const warn = jest.spyOn(process, 'emitWarning').mockReturnValue();
-  beforeEach(() => void warn.mockClear());
+  const needsUnit = (name: string, value: unknown) => ({
+    code: 'LOCK_OPTIONS',
+    message: expect.stringContaining(
+      `${name} is ${value}, without a unit. Write '${value}s' for seconds, or '${value}ms' for milliseconds. ` +
+        'Give a computed value its unit too, as in `${value}ms`.',
+    ),
+  });
+  const never = () => Promise.reject(new Error('the callback has run'));
 
-  it.each([5, 30, '30', 300, 3_600])('gives way to the default if it is a renewed ttl of %p', async (ttl) => {
-    const clock = manualClock();
-    const store = memoryStore({ clock });
-    await using app = await compile(LockModule.forRoot({ store, clock, ttl: '20s' }));
-    const locks = app.get(LockService);
-    const options = { tick: new Date(), withoutOverlapping: true, ttl };
-    await using acquired = await locks.acquire('acquired', { ttl });
-
-    expect([
-      leaseOf(acquired),
-      await locks.withLock('k', { ttl }, leaseOf),
-      await locks.campaign('k', { ttl }, leaseOf),
-      await locks.runJob('k', options, () => leaseOf(locks.current()!)),
-    ]).toEqual([20, 20, 20, 20]);
+  it.each([
+    ['ttl', 300],
+    ['ttl', '30'],
+    ['ttl', 3_600],
+    ['ttl', 29_999.5],
+    ['maxHold', 60],
+  ])('is refused if %s is %p', async (name, value) => {
+    const locks = fakeLockService();
+    const options = { [name]: value };
+    const calls = [
+      () => locks.withLock('k', options, never),
+      () => locks.acquire('k', options),
+      () => locks.tryAcquire('k', options),
+      () => locks.campaign('k', options, never),
+      () => locks.runJob('k', { tick: new Date(), withoutOverlapping: true, ...options }, never),
+    ];
+    for (const call of calls) await expect(call()).rejects.toMatchObject(needsUnit(name, value));
+    expect(await locks.list()).toEqual([]);
   });
 
-  it('never gives way to a shorter default', async () => {
-    const clock = manualClock();
-    const locks = fakeLockService({ store: memoryStore({ clock }), clock, ttl: '1s' });
-    expect(await locks.withLock('k', { ttl: 5_400 }, leaseOf)).toBe(6);
+  it('is refused by extend() and detach(), which leave the lock as it is', async () => {
+    await using lock = await fakeLockService().acquire('k');
+    await expect(lock.extend(60)).rejects.toMatchObject(needsUnit('duration', 60));
+    await expect(lock.detach(600)).rejects.toMatchObject(needsUnit('ttl', 600));
+    expect(lock.held).toBe(true);
   });
 
-  it.each([600, 3_600, 86_400, 2_592_000])('gives way to the default if it is a retain of %p', async (retain) => {
-    const records = memoryRecords();
-    const complete = jest.spyOn(records, 'complete');
-    await using app = await compile(IdempotencyModule.forRoot({ records, retain: '2h' }));
-    await app.get(IdempotencyService).run('k', { retain }, () => 1);
-    expect([complete.mock.calls[0]?.[3], parseRetain(retain, 7_200_000, 'here')]).toEqual([7_200_000, 7_200_000]);
+  it.each([
+    ['retain', 90],
+    ['retain', 604_800],
+    ['retain', 86_400_000],
+    ['lockTtl', 120],
+    ['maxHold', 60],
+  ])('is refused by run() if %s is %p', async (name, value) => {
+    await using app = await compile(IdempotencyModule.forRoot({ records: memoryRecords() }));
+    const call = app.get(IdempotencyService).run('k', { [name]: value }, never);
+    await expect(call).rejects.toMatchObject(needsUnit(name, value));
   });
 
-  it('gives way to the default if it is a lockTtl', async () => {
-    const records = memoryRecords();
-    const acquire = jest.spyOn(records, 'acquire');
-    await using app = await compile(IdempotencyModule.forRoot({ records, lockTtl: '15s' }));
-    await app.get(IdempotencyService).run('a', { lockTtl: 30 }, () => 1);
-    await app.get(IdempotencyService).run('b', { lockTtl: '300ms' }, () => 1);
-    expect(acquire.mock.calls.map(([, , , lockTtl]) => lockTtl)).toEqual([15_000, 300]);
+  it('is refused if it is the retain of a function that has no module', async () => {
+    using database = new DatabaseSync(':memory:');
+    database.exec('BEGIN IMMEDIATE');
+    const retain = 86_400_000;
+    await expect(async () => onceInTransaction(database, 'k', { retain }, never)).rejects.toMatchObject(
+      needsUnit('retain', retain),
+    );
+    await using lock = await fakeLockService().acquire('k');
+    expect(() => fencedKey({ eval: never }, lock, 'k', { retain })).toThrow(
+      expect.objectContaining(needsUnit('retain', retain)),
+    );
   });
 
-  it('otherwise counts as milliseconds', async () => {
+  it('is never replaced by the default', async () => {
     const clock = manualClock();
     const locks = fakeLockService({ store: memoryStore({ clock }), clock });
-    await using app = await compile(IdempotencyModule.forRoot({ records: memoryRecords({ clock }), clock }));
-    let runs = 0;
+    const records = memoryRecords();
+    const [acquire, complete] = [jest.spyOn(records, 'acquire'), jest.spyOn(records, 'complete')];
+    await using app = await compile(IdempotencyModule.forRoot({ records }));
 
-    for (const left of [750, 37, 1_234]) {
-      const options = { ttl: left, renew: false, wait: left };
-      expect(await locks.withLock('k', options, (lock) => lock.remaining())).toBeLessThan(left);
-      await app.get(IdempotencyService).run('k', { retain: left }, () => (runs += 1));
-      await clock.advance(left);
-    }
-    expect(runs).toBe(3);
+    // 9,000 is two and a half hours in seconds.
+    expect(Math.ceil((await locks.withLock('k', { ttl: 9_000 }, (lock: Lock) => lock.remaining())) / 1_000)).toBe(9);
+    await app.get(IdempotencyService).run('k', { lockTtl: 9_000, retain: '3600ms' }, () => 1);
+    expect([acquire.mock.calls[0]?.[3], complete.mock.calls[0]?.[3]]).toEqual([9_000, 3_600]);
   });
 
-  it('causes one warning if it can end a lock early', async () => {
-    const locks = fakeLockService();
-    for (const left of [750, 900]) await locks.withLock('k', { maxHold: left, wait: left / 10 }, () => undefined);
-    expect(warn.mock.calls).toEqual([[expect.stringContaining('withLock(): maxHold is 750, without a unit')]]);
+  it.each([750, 37, 12.5])('may be a computed wait of %p', async (wait) => {
+    await expect(fakeLockService().withLock('k', { wait }, () => 'ran')).resolves.toBe('ran');
+  });
+});
+
+describe('a Temporal.Duration', () => {
+  const retainOf = async (retain: Temporal.Duration) => {
+    const records = memoryRecords();
+    const complete = jest.spyOn(records, 'complete');
+    await using app = await compile(IdempotencyModule.forRoot({ records }));
+    await app.get(IdempotencyService).run('k', { retain }, () => 1);
+    return complete.mock.calls[0]?.[3];
+  };
+
+  it.each([
+    ['PT0.09S', 90],
+    ['PT1M', 60_000],
+    ['PT1H30M', 5_400_000],
+    ['P1W1DT1S', 8 * 86_400_000 + 1_000],
+  ])('of %s is %i ms', async (text, ms) => {
+    expect(await retainOf(Temporal.Duration.from(text))).toBe(ms);
+  });
+
+  it.each([
+    ['P1M', 'retain is P1M, but months and years have no fixed length. Write them in days.'],
+    ['P1Y', 'retain is P1Y, but months and years have no fixed length'],
+    ['-PT5S', 'retain is -PT5S, but must be a duration from 1 ms to 365 days'],
+    ['P53W', 'retain is P53W, but must be a duration from 1 ms to 365 days'],
+  ])('of %s is refused', async (text, message) => {
+    await expect(retainOf(Temporal.Duration.from(text))).rejects.toThrow(message);
+  });
+
+  it('is taken by a lock, its extension and the clock of a test', async () => {
+    const clock = manualClock();
+    const locks = fakeLockService({ store: memoryStore({ clock }), clock });
+    const seconds = (count: number) => Temporal.Duration.from({ seconds: count });
+    const lock = await locks.acquire('k', { ttl: seconds(2), renew: false, wait: seconds(0) });
+    await lock.extend(seconds(10));
+    await clock.advance(seconds(9));
+    expect(lock.held).toBe(true);
+    await clock.advance('1s');
+    expect(lock.held).toBe(false);
   });
 });

@@ -38,7 +38,12 @@ export class Instance {
 
   static async start(config: StoreConfig, startupTimeout = DEFAULT_STARTUP_TIMEOUT): Promise<Instance> {
     const store = await createStore(config, false);
-    const locks = await createLockService({ store, logger: false, startupTimeout, shutdownTimeout: 0 });
+    const locks = await createLockService({
+      store,
+      logger: false,
+      startupTimeout: `${startupTimeout}ms`,
+      shutdownTimeout: 0,
+    });
     const records = await createRecords(config);
     const instance = new Instance(locks, records);
     try {

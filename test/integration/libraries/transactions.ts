@@ -72,7 +72,7 @@ export function concurrentTransactions(
     it('keeps its record when expired records are deleted while the callback runs', async () => {
       const id = randomUUID();
       const once = (retain: number, during = async () => {}) =>
-        transaction((tx) => onceInTransaction(tx, `old:${id}`, { retain }, during));
+        transaction((tx) => onceInTransaction(tx, `old:${id}`, { retain: `${retain}ms` }, during));
       const [column, now] = dialect === 'postgres' ? ['key', 'now()'] : ['record_key', 'UTC_TIMESTAMP(6)'];
       const expired = `FROM ${table('distributed_lock_once')} WHERE ${column} = 'old:${id}' AND expires_at < ${now}`;
       let deleted: Promise<unknown> | undefined;

@@ -190,7 +190,7 @@ describe('extend', () => {
   it('lengthens a lease, and never shortens it', async () => {
     const lock = await locks.acquire('k', { ttl: '100ms', renew: false });
     expect(await lock.extend('10s')).toBeGreaterThan(9000);
-    expect(await lock.extend(100)).toBeGreaterThan(9000);
+    expect(await lock.extend('100ms')).toBeGreaterThan(9000);
     await elapse(120);
     expect(lock.held).toBe(true);
     await lock.release();

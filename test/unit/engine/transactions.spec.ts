@@ -308,7 +308,7 @@ describe('a further call for a key that its transaction keeps', () => {
   });
 
   it('observes the longest minHold of concurrent readers', async () => {
-    const read = (minHold: number) => work(10, { mode: 'shared', minHold });
+    const read = (minHold: number) => work(10, { mode: 'shared', minHold: `${minHold}ms` });
     transaction(0, () => work(0).then(() => Promise.all([read(500), read(0)])));
     expect(await nextHolder()).toBe(500);
   });

@@ -16,7 +16,7 @@ export default async function bareDelete({ url, client }) {
 
   const apps = await Promise.all([locksOn(url), locksOn(url), locksOn(url)]);
   const [late, next, other] = apps.map(({ locks }) => locks);
-  const lock = await late.acquire('right', { ttl: TTL, renew: false });
+  const lock = await late.acquire('right', { ttl: `${TTL}ms`, renew: false });
   await sleep(1.5 * TTL);
   const held = await next.acquire('right');
   await lock.release(); // checks the owner token, so the successor keeps its lock

@@ -249,7 +249,7 @@ async function extend(holder: Holder, duration: number | undefined): Promise<voi
   const until = leaseDeadline(host.now(), duration ?? call.options.ttl);
   host.log(`${call.name} extend(${duration ?? ''})`);
   const result = await lock
-    .extend(duration)
+    .extend(duration && inMs(duration))
     .catch((error: unknown) => expectCode(error, LockErrorCode.Lost, LockErrorCode.Unavailable));
   if (typeof result === 'number') holder.extendedUntil = Math.max(holder.extendedUntil, until);
   host.log(`${call.name} extend settles: ${result}`);

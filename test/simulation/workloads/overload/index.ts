@@ -54,7 +54,7 @@ function start(world: World, plan: Plan): ReturnType<Workload> {
     const digit = Math.floor(timeline.random.between(0, 10));
     const keys = kind.keys.map((each) => `${key}:${each.replace('<id>', `${id}`).replace('<digit>', `${digit}`)}`);
     const wait = key === 'patient' ? { wait: Infinity, signal } : { wait: WAIT_MS };
-    const options = { ...kind.options, ...wait, ttl: TTL_MS + (id % (kind.ttls ?? 1)) };
+    const options = { ...kind.options, ...wait, ttl: `${TTL_MS + (id % (kind.ttls ?? 1))}ms` };
     try {
       await process.locks.withLock(keys, options, async () => {
         await process.host.sleep(plan.hold);

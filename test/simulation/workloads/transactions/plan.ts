@@ -29,16 +29,16 @@ const options = fc.oneof(
   { arbitrary: fc.constant<LockOptions>({}), weight: 5 },
   fc.constantFrom<LockOptions[]>(
     { ttl: '900ms' },
-    { ttl: 900, renew: false },
-    { maxHold: 400 },
-    { minHold: 150 },
+    { ttl: '900ms', renew: false },
+    { maxHold: '400ms' },
+    { minHold: '150ms' },
     { wait: 0 },
     { wait: 200 },
     { mode: 'shared' },
     { permits: 2 },
     { ignoreTransaction: true },
   ),
-  fc.constantFrom<LockOptions[]>({ maxHold: 400 }, { mode: 'shared' }, { ttl: 900, renew: false }),
+  fc.constantFrom<LockOptions[]>({ maxHold: '400ms' }, { mode: 'shared' }, { ttl: '900ms', renew: false }),
 );
 
 const calls = fc.record<Call>({
