@@ -19,7 +19,8 @@ import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discover
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
-import { LockLifecycleModule, Shutdown } from './nest/lifecycle.module.js';
+import { LockLifecycleModule } from './nest/lifecycle.module.js';
+import { Shutdown } from './nest/shutdown.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from './nest/module-providers.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { LockTransactionsModule } from './nest/transactions/transactions.module.js';

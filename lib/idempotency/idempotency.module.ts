@@ -12,7 +12,8 @@ import { optionError } from '../core/options/index.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
 import { LockInterceptorBindingModule } from '../nest/discovery/interceptor-binding.module.js';
 import { requireSharedStores } from '../nest/discovery/shared-stores.js';
-import { LockLifecycleModule, Shutdown, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
+import { LockLifecycleModule, Startup, type StartupParticipant } from '../nest/lifecycle.module.js';
+import { Shutdown } from '../nest/shutdown.js';
 import { layersOf, refuseContractHandler } from '../nest/method-decorator.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from '../nest/module-providers.js';
 import {

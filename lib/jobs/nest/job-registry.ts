@@ -2,7 +2,8 @@ import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleD
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { canonicalKey } from '../../core/keys/index.js';
 import { decoratedClasses } from '../../nest/discovery/decorated-classes.js';
-import { Shutdown, Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
+import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
+import { Shutdown } from '../../nest/shutdown.js';
 import { locksOf } from '../../nest/lock-metadata.js';
 import { RunOnce } from '../../nest/run-once.js';
 import { runKey } from '../durable/cursor.js';
