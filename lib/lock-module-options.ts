@@ -81,6 +81,11 @@ export interface LockModuleOptions extends Omit<
    */
   readonly shutdownTimeout?: Duration;
   /**
+   * Whether a SIGTERM that the application does not handle ends the process only once its calls have finished, within
+   * `shutdownTimeout`. New calls stay pending meanwhile. `false` applies to `IdempotencyModule` too. Default `true`.
+   */
+  readonly drainOnSigterm?: boolean;
+  /**
    * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to
    * the store. When a limit is reached, the lock returns to the store so that other processes get their turn.
    *
@@ -177,6 +182,7 @@ const RULES = {
   startupTimeout: rules.withDefault(DEFAULT_STARTUP_TIMEOUT, rules.lifetime({ min: 0 })),
   lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.withDefault(DEFAULT_SHUTDOWN_TIMEOUT, rules.lifetime({ min: 0 })),
+  drainOnSigterm: rules.withDefault(true, rules.bool),
   handOff: rules.withDefault(
     {},
     nested("an object: { max: 100, time: '25ms' }", {
@@ -202,6 +208,7 @@ type Own =
   | 'lazyConnect'
   | 'abortOnDisconnect'
   | 'shutdownTimeout'
+  | 'drainOnSigterm'
   | 'handOff'
   | 'instance'
   | 'clock'

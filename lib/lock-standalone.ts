@@ -1,10 +1,10 @@
 import { Logger, type LoggerService } from '@nestjs/common';
-import { GracePeriod, untilFinished } from './core/engine/calls/grace-period.js';
 import { requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
-import { closeRuntime, startRuntime } from './lock-startup.js';
+import { participantOf, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
+import { Shutdown } from './nest/shutdown.js';
 
 const CALL_SITE = 'createLockService()';
 const loggerRule = rules.having<LoggerService>('false, or a logger such as console', 'log', 'warn', 'error');
@@ -43,32 +43,26 @@ export async function createLockService(options: StandaloneLockOptions): Promise
   const { logger: given = new Logger('LockService'), ...moduleOptions } = options;
   const logger = given !== false && loggerRule(given, 'logger', CALL_SITE);
   const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
-  return new ClosableLockService(await startRuntime(resolved, logger), resolved.shutdownTimeout, logger);
+  const runtime = await startRuntime(resolved, logger);
+  const shutdown = new Shutdown(logger);
+  shutdown.join(participantOf(runtime, resolved, logger, CALL_SITE));
+  return new ClosableLockService(runtime, shutdown);
 }
 
 class ClosableLockService extends LockService implements StandaloneLockService {
-  readonly #shutdownTimeout: number;
-  readonly #logger: LoggerService | false;
+  readonly #shutdown: Shutdown;
   #closing: Promise<void> | undefined;
 
-  constructor(runtime: LockRuntime, shutdownTimeout: number, logger: LoggerService | false) {
+  constructor(runtime: LockRuntime, shutdown: Shutdown) {
     super(runtime);
-    this.#shutdownTimeout = shutdownTimeout;
-    this.#logger = logger;
+    this.#shutdown = shutdown;
   }
 
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return (this.#closing ??= this.#shutdown.close());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #close(): Promise<void> {
-    const { engine } = this.runtime;
-    // The wait in engine.close() would not end under a test's fake timers.
-    await untilFinished([GracePeriod.idle([engine.shutdown.begin(this.#shutdownTimeout)])]);
-    await closeRuntime(this.runtime, this.#logger, 'createLockService()');
   }
 }

@@ -1,9 +1,11 @@
 import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
+import { enclosingTransactions } from './core/engine/transactions/transaction.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { JobRunner } from './jobs/job-runner.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
 import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting.js';
+import type { ShutdownParticipant } from './nest/shutdown.js';
 import { printable } from './utils/printable.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
@@ -29,13 +31,26 @@ export async function startRuntime(
   return new LockRuntime(engine, defaults);
 }
 
-/** Closes the engine at the end of a shutdown, with a warning for each job that it cuts off. */
-export function closeRuntime(runtime: LockRuntime, logger: LoggerService | false, callSite: string): Promise<void> {
-  if (logger) {
-    for (const key of JobRunner.of(runtime).takeUnfinished())
-      logger.warn(
-        `The shutdown did not wait for the end of the job "${printable(key)}". Raise shutdownTimeout of ${callSite}.`,
-      );
-  }
-  return runtime.engine.close(0);
+/** Returns the part of a runtime in the shutdown. Its closing warns of each job that it cuts off. */
+export function participantOf(
+  runtime: LockRuntime,
+  { shutdownTimeout, drainOnSigterm }: ResolvedModuleOptions,
+  logger: LoggerService | false,
+  module: string,
+): ShutdownParticipant {
+  const { engine } = runtime;
+  return {
+    module,
+    drainOnSigterm,
+    includesCaller: () => engine.isNested || enclosingTransactions().some(({ kept }) => kept.size > 0),
+    begin: () => engine.shutdown.begin(shutdownTimeout),
+    close() {
+      for (const key of JobRunner.of(runtime).takeUnfinished()) {
+        const job = printable(key);
+        if (logger)
+          logger.warn(`The shutdown did not wait for the end of the job "${job}". Raise shutdownTimeout of ${module}.`);
+      }
+      return engine.close(0);
+    },
+  };
 }

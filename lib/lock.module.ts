@@ -13,7 +13,7 @@ import {
   type LockModuleExtras,
   type LockModuleOptions,
 } from './lock-module-options.js';
-import { closeRuntime, startRuntime } from './lock-startup.js';
+import { participantOf, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
@@ -100,11 +100,8 @@ async function start(
   const runtime = await startRuntime(options, logger);
   JobRunner.of(runtime).headStart.state = () => status.state;
   if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);
-  shutdown.join({
-    module: 'LockModule',
-    begin: () => runtime.engine.shutdown.begin(options.shutdownTimeout),
-    close: () => closeRuntime(runtime, logger, 'LockModule').finally(() => ref.close()),
-  });
+  const participant = participantOf(runtime, options, logger, 'LockModule');
+  shutdown.join({ ...participant, close: () => participant.close().finally(() => ref.close()) });
   return runtime;
 }
 

@@ -222,6 +222,12 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly shutdownTimeout?: Duration;
   /**
+   * Whether a SIGTERM that the application does not handle ends the process only once its calls have finished, within
+   * `shutdownTimeout`. New calls stay pending meanwhile. `false` applies to `LockModule` too.
+   * @default true
+   */
+  readonly drainOnSigterm?: boolean;
+  /**
    * The keys for encrypting stored results with AES-256-GCM, as in `{ keys: { k1 }, current: 'k1' }`. Idempotency keys
    * and fingerprints are not encrypted. Default: no encryption.
    */
@@ -329,6 +335,7 @@ const MODULE_RULES = {
   startupTimeout: rules.withDefault(DEFAULT_STARTUP_TIMEOUT, rules.lifetime({ min: 0 })),
   lazyConnect: rules.withDefault(false, rules.bool),
   shutdownTimeout: rules.withDefault(DEFAULT_SHUTDOWN_TIMEOUT, rules.lifetime({ min: 0 })),
+  drainOnSigterm: rules.withDefault(true, rules.bool),
   telemetry: rules.optional(rules.having<LockTelemetry>('the result of openTelemetry()', 'attachIdempotency')),
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),

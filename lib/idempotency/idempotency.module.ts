@@ -100,6 +100,8 @@ function configuredProviders(): Provider[] {
           const runtime = new IdempotencyRuntime(readModuleOptions(options));
           shutdown.join({
             module: 'IdempotencyModule',
+            drainOnSigterm: runtime.settings.drainOnSigterm,
+            includesCaller: () => runtime.running.includesCaller,
             begin: () => runtime.beginShutdown(),
             close: () => runtime.close().finally(() => ref.close()),
           });

@@ -1,4 +1,5 @@
 import type { Backend } from '../core/engine/backend/backend.js';
+import { heldBack } from '../core/engine/calls/admission.js';
 import type { LockEvents, LockEventSubject } from '../core/engine/reporting/lock-events.js';
 import { optionError, type ContendedInfo } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
@@ -120,7 +121,7 @@ export class JobRunner {
     }
     if (fired && due.tick) return this.fire(job, due.tick, run);
     const ahead = (due.tick?.time ?? -Infinity) - this.wallClock();
-    if (ahead <= (job.onOneInstance?.maxClockSkew ?? Infinity)) return this.runTick(job, due, run);
+    if (ahead <= (job.onOneInstance?.maxClockSkew ?? Infinity)) return heldBack() ?? this.runTick(job, due, run);
     throw optionError(
       job.name,
       `the tick of the job "${job.key}" is ${Math.ceil(ahead / 1_000)} s in the future, which is more than maxClockSkew. ` +
@@ -150,6 +151,8 @@ export class JobRunner {
     const about = { ...subjectOf(job, this.check(job)), scheduledAt: scheduled?.time };
     const start = (): Promise<T> => reportRun(engine, about, body);
     if (job.withoutOverlapping === undefined) {
+      const refusal = heldBack();
+      if (refusal !== undefined) return refusal;
       this.#runsWithoutLock.add(about);
       return engine.tasks.run(describeJob(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
     }

@@ -5,6 +5,7 @@ import { within } from '../../core/deadline.js';
 import { Cleaner, type Cleanable } from '../../core/engine/backend/cleaner.js';
 import { openStores } from '../../core/engine/backend/open-stores.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
+import { heldBack } from '../../core/engine/calls/admission.js';
 import { GracePeriod, type Activity } from '../../core/engine/calls/grace-period.js';
 import { EventHub } from '../../core/engine/reporting/event-hub.js';
 import {
@@ -95,6 +96,7 @@ export class IdempotencyRuntime {
   readonly operations = new OperationNames();
   readonly events = new EventHub<IdempotencyEvents>(IDEMPOTENCY_EVENT_NAMES);
   readonly codec: RecordCodec;
+  readonly running = new RunningCalls();
   readonly backends = new Map<string, RecordBackend>();
   private readonly logger = new Logger('IdempotencyModule');
   private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
@@ -104,7 +106,6 @@ export class IdempotencyRuntime {
   private readonly cleanables = new Map<RecordBackend, Cleanable>();
   /** The queues of running and waiting calls, by store and key. */
   private readonly queues = new Map<string, CallQueue>();
-  private readonly running = new RunningCalls();
   private readonly leases = new Set<RecordLease>();
   /** The calls that wait for the sender of their event. */
   private readonly deferred = new Set<Activity>();
@@ -226,8 +227,9 @@ export class IdempotencyRuntime {
     const id = JSON.stringify([backend.name, recordKey]);
     this.running.refuseNested(id, call);
     try {
-      return await this.acquireRecord(call, { id, recordKey, formerKey, backend, settings });
+      return await (heldBack() ?? this.acquireRecord(call, { id, recordKey, formerKey, backend, settings }));
     } catch (error) {
+      if (error instanceof LockShutdownError) await heldBack();
       this.report(outcomeOfFailedWait(error, call.options.signal), call);
       throw error;
     }

@@ -21,6 +21,10 @@ export class RunningCalls {
     }
   }
 
+  get includesCaller(): boolean {
+    return this.#current().length > 0;
+  }
+
   /** @throws LockOptionsError if the current code is a part of a call with this `id` */
   refuseNested(id: string, { callSite, key }: { readonly callSite: string; readonly key: string }): void {
     if (!this.#current().some((call) => call.id === id)) return;

@@ -1,4 +1,5 @@
 import type { Clock } from '../../core/contract/index.js';
+import { heldBack, runAdmitted, runAdmittedLikeCaller } from '../../core/engine/calls/admission.js';
 import type { Activity } from '../../core/engine/calls/grace-period.js';
 import { startingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { LockShutdownError } from '../../core/errors/index.js';
@@ -40,7 +41,7 @@ export function runDetached<T>(listeners: () => T): T {
     sendersEnded: ends.length === 0 ? sendersEnded : Promise.all([sendersEnded, ...ends]).then(() => undefined),
     exits: new Map([...exits, ...(ownExits.get() ?? [])]),
   };
-  return events.runAsOwnCall(event, listeners);
+  return runAdmittedLikeCaller(() => events.runAsOwnCall(event, listeners));
 }
 
 /** Runs listeners as a part of the call that has led to them. */
@@ -77,6 +78,8 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
   const { callSite, signal, clock, activities } = deferred;
   const event = events.get() as CurrentEvent;
   signal?.throwIfAborted();
+  const refusal = heldBack();
+  if (refusal !== undefined) return refusal;
   const { promise: cutShort, resolve: goOn, reject: giveUp } = Promise.withResolvers<undefined>();
   const interrupt = (): void => giveUp(new LockShutdownError());
   const activity = { call: {}, description: `an event for ${callSite}`, isWaiting: true, interrupt };
@@ -93,7 +96,7 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
       stopListening?.();
     });
     const call = event.exits.values().reduce<() => Promise<T>>((inner, exit) => () => exit(inner) as Promise<T>, start);
-    return await events.run({ ...event, ...NO_SENDER }, call);
+    return await runAdmitted(() => events.run({ ...event, ...NO_SENDER }, call));
   } finally {
     activities.delete(activity);
   }

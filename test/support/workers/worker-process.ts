@@ -94,12 +94,13 @@ export class WorkerProcess<Commands extends object = object> {
     await this.kill();
   }
 
-  /** Sends SIGTERM, and waits until the process has ended. */
-  async terminate(): Promise<void> {
+  /** Sends SIGTERM, and resolves to the exit code or the signal with which the process has ended. */
+  async terminate(): Promise<number | string | null> {
     this.#expectedEnd = true;
     const exit = once(this.child, 'exit');
     this.child.kill('SIGTERM');
     await exit;
+    return this.child.exitCode ?? this.child.signalCode;
   }
 
   /** @returns when it was dead at the latest, in ns */

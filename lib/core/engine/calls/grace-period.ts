@@ -6,6 +6,9 @@ import { systemClock, type Timer } from '../../contract/index.js';
 const POLL_INTERVAL_MS = 20;
 const REAL_POLL_INTERVAL_MS = 100;
 
+/** The time that the callers of the last calls get to send a response, or to acknowledge a message. */
+const REPLY_TIME_MS = 250;
+
 /** Docker and Cloud Run kill a process 10 s after SIGTERM, and the application's hooks follow the first wait. */
 export const DEFAULT_SHUTDOWN_TIMEOUT = '8s';
 
@@ -76,6 +79,20 @@ export class GracePeriod {
       // Otherwise, the phase of the two polls would decide whether a holder learns of the shutdown or only of its loss.
       for (const period of periods) if (period.timeout > 0) period.#interruptOverdue();
     });
+  }
+
+  /** Like {@link idle}, if the process ends next. No hook will then end an endless stream, or wait for a response. */
+  static drained(periods: readonly GracePeriod[]): ShutdownWait {
+    const start = systemClock.now();
+    let last = { activities: [] as Activity[], seenAt: start };
+    const pending = (): Activity[] => {
+      const now = systemClock.now();
+      const all = periods.flatMap((period) => (now - start < period.timeout ? period.#withTime() : []));
+      const activities = all.filter(({ isEndless }) => !isEndless);
+      if (activities.length > 0) last = { activities, seenAt: now };
+      return now - last.seenAt < REPLY_TIME_MS ? last.activities : [];
+    };
+    return waitFor(pending, () => undefined);
   }
 
   /**

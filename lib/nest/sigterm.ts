@@ -1,0 +1,47 @@
+import { runInThisContext } from 'node:vm';
+
+const SIGNAL = 'SIGTERM';
+/** What a shell reports of a process that the signal has ended. */
+const EXIT_CODE = 143;
+
+let finishWork: (() => Promise<void>) | undefined;
+let hasArrived = false;
+
+/**
+ * Runs `finish` between SIGTERM and the end of the process, unless the application handles that signal itself.
+ * `undefined` stops that.
+ */
+export function delaySigterm(finish: (() => Promise<void>) | undefined): void {
+  // In a sandbox such as Jest's, `process` is a copy. A listener on it swallows the signal, but is never called.
+  if (hasArrived || runInThisContext('globalThis') !== globalThis) return;
+  if (finish === undefined) process.off(SIGNAL, onSignal);
+  // First, so that it still sees a listener from once().
+  else if (!process.listeners(SIGNAL).includes(onSignal)) process.prependListener(SIGNAL, onSignal);
+  finishWork = finish;
+}
+
+function onSignal(): void {
+  const isSecond = hasArrived;
+  hasArrived = true;
+  if (isSecond) endProcess();
+  // The others then see the process as it would be without this listener.
+  else if (process.listenerCount(SIGNAL) > 1 + listenersOfSignalExit()) process.off(SIGNAL, onSignal);
+  else void finishWork?.().finally(endProcess);
+}
+
+/** They act only if there is no other listener. Its versions 3 and 4 count each other in these places. */
+function listenersOfSignalExit(): number {
+  const emitters: unknown[] = [
+    Reflect.get(process, '__signal_exit_emitter__'),
+    Reflect.get(globalThis, Symbol.for('signal-exit emitter')),
+  ];
+  return emitters.reduce((sum: number, emitter) => sum + ((emitter as { count?: number } | undefined)?.count ?? 0), 0);
+}
+
+function endProcess(): void {
+  // Gives signal-exit its turn. A listener that was added after the signal must not keep the process alive.
+  process.off(SIGNAL, onSignal).emit(SIGNAL, SIGNAL);
+  process.removeAllListeners(SIGNAL).kill(process.pid, SIGNAL);
+  // The first process of a container is not ended by a signal that it does not handle.
+  if (process.pid === 1) process.exit(EXIT_CODE);
+}
