@@ -5,9 +5,9 @@ import { isDevelopment } from '../../utils/environment.js';
 /** The option of every store whose server can be set up to forget what it has granted. */
 export interface DataLossOptions {
   /**
-   * Whether to open on a server that is set up to lose locks or records, such as a Redis that evicts keys. A lock can
-   * then be granted twice, and a completed call can run again. Without it, the store opens on such a server only if
-   * `NODE_ENV` is `development` or `test`, with a warning.
+   * Whether to open on a server that is set up to lose locks or records, such as a Redis that evicts keys, or that
+   * hides whether it is. A lock can then be granted twice, and a completed call can run again. Without it, the store
+   * opens on such a server only if `NODE_ENV` is `development` or `test`, with a warning.
    * @default false
    */
   readonly allowDataLoss?: boolean | undefined;

@@ -181,6 +181,10 @@ async function checkVersion(requests: EtcdRequests, timeout: number): Promise<st
   if (/^3\.[0-3]\./.test(version))
     throw new LockStoreError(`${found}, which is too old for locks. ${UPGRADE}`, { retryable: false });
   const [, minor = '', patch] = /^(\d+\.\d+)\.(\d+)/.exec(version) ?? [];
+  if (patch === undefined)
+    return [
+      `etcd at ${requests.endpoints.address} does not report its version, and an old one can grant a key twice. ${UPGRADE}.`,
+    ];
   const fixedPatch = LEASE_FIX_PATCHES[minor];
   if (fixedPatch === undefined || Number(patch) >= fixedPatch) return [];
   return [

@@ -117,17 +117,6 @@ export class RedisConnection {
     await this.request(() => send(key).catch(redirect), key, timeout);
   }
 
-  /**
-   * From now on, a script fails on a replica that accepts writes, as it does on one that is read-only.
-   *
-   * @throws WritableReplicaError if the node that serves `key` is one
-   */
-  async requirePrimary(key: string): Promise<void> {
-    const node = this.watch(key);
-    await node.refresh(key);
-    this.#refuseWritableReplica(node);
-  }
-
   /** Returns the node that serves `key`. It is the same object for as long as the connection is the same. */
   watch(key: string): WatchedNode {
     const { connections } = this.readiness;
@@ -265,13 +254,9 @@ export class RedisConnection {
     const refreshed = node.refresh(key);
     if (refreshed === undefined) return reply;
     return Promise.all([reply, refreshed]).then(([result]) => {
-      this.#refuseWritableReplica(node);
+      if (node.replication.isWritableReplica) throw new WritableReplicaError(this.address);
       return result;
     });
-  }
-
-  #refuseWritableReplica({ replication }: WatchedNode): void {
-    if (replication.isWritableReplica) throw new WritableReplicaError(this.address);
   }
 
   /**

@@ -63,9 +63,9 @@ export function flagsOf(reply: unknown, keys: number): boolean[] {
   throw new Error(`${flags.length} results for ${keys} keys`);
 }
 
-/** Returns the value of a field in the reply to INFO, or an empty string. */
-export function infoField(info: string, name: string): string {
-  return new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
+/** Returns the value of a field in the reply to INFO. Hosted services leave out many, so absent means unknown. */
+export function infoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}:([^\\r\\n]+)`, 'm').exec(info)?.[1];
 }
 
 /**

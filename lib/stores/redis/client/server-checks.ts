@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { systemClock } from '../../../core/contract/index.js';
 import { within } from '../../../core/deadline.js';
-import { errorOf, LockStoreError, type MessagePart } from '../../../core/errors/index.js';
+import { errorOf, isRetryable, LockStoreError, type MessagePart } from '../../../core/errors/index.js';
 import { sleep } from '../../../utils/clock.js';
 import { section } from '../../../utils/pages.js';
 import { EFFECT_OF_LOSS } from '../../common/data-loss.js';
@@ -9,7 +9,7 @@ import type { ClientSource } from './driver-factory.js';
 import { isIoredis, isIoredisCluster, isNodeRedisCluster, type RedisClient, type RedisGroup } from './redis-client.js';
 import type { RedisConnection } from './redis-connection.js';
 import type { RedisDriver } from './redis-driver.js';
-import { isPermanent, isSubscribed, sanitized } from './redis-errors.js';
+import { isPermanent, isRefusal, isSubscribed, sanitized, WritableReplicaError } from './redis-errors.js';
 import { flagOf, infoField, script } from './redis-script.js';
 
 /** The lifetime of the keys that start-up checks write. */
@@ -125,6 +125,11 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
   return isReady ? 'ready' : 'connecting';
 }
 
+/** Describes the `risk` that remains because INFO lacks `field`. */
+export function unreported(address: string, field: string, risk: string): string {
+  return `redis at ${address} does not report ${field} in INFO, so ${risk}. If its user may not run INFO, add +info to the ACL.`;
+}
+
 /**
  * Describes the risk if the server evicts keys when its memory is full.
  *
@@ -132,12 +137,34 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
  */
 export function evictionRisks(memory: string, address: string, keeps: 'locks' | 'records'): string[] {
   const policy = infoField(memory, 'maxmemory_policy');
-  if (Number(infoField(memory, 'maxmemory')) === 0 || policy === '' || policy === 'noeviction') return [];
+  if (policy === 'noeviction' || infoField(memory, 'maxmemory') === '0') return [];
+  const steps = section('Setting noeviction', 'guides/production.md');
+  if (policy === undefined) {
+    const risk = unreported(address, 'maxmemory_policy', `it may evict ${keeps}, and ${EFFECT_OF_LOSS[keeps]}`);
+    return [`${risk} Otherwise, check the policy yourself, as in ${steps}.`];
+  }
   return [
     `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-      `${EFFECT_OF_LOSS[keeps]}. If the server holds no cache, see ${section('Setting noeviction', 'guides/production.md')}. ` +
+      `${EFFECT_OF_LOSS[keeps]}. If the server holds no cache, see ${steps}. ` +
       `Otherwise, keep ${keeps} on a separate Redis server that does not evict. Existing ${keeps} do not move, so first ` +
       'see "Changing a running system" there.',
+  ];
+}
+
+/**
+ * From now on, a script fails on a replica that accepts writes, as it does on one that is read-only. Returns the risk
+ * if the node that serves `key` does not tell its role.
+ *
+ * @throws WritableReplicaError if it is such a replica
+ */
+export async function requirePrimary(connection: RedisConnection, key: string): Promise<string[]> {
+  const node = connection.watch(key);
+  await node.refresh(key);
+  const { isWritableReplica } = node.replication;
+  if (isWritableReplica) throw new WritableReplicaError(connection.address);
+  if (isWritableReplica === false) return [];
+  return [
+    unreported(connection.address, 'role', 'it may be a replica, which would grant the same keys as its primary'),
   ];
 }
 
@@ -156,7 +183,7 @@ export async function readInfo(
   timeout?: number,
 ): Promise<string> {
   const { driver, address } = connection;
-  const unlessRefused = (error: unknown) => (driver.ready ? '' : Promise.reject(error));
+  const unlessRefused = (error: unknown) => (isRefusal(error) || !isRetryable(error) ? '' : Promise.reject(error));
   const send = async () => (await driver.node(key)).command('INFO', section);
   try {
     await connection.ready(key, { timeout });

@@ -8,11 +8,11 @@ const LOOK_INTERVAL_MS = 1_000;
 
 /** A node's place in replication. */
 interface Replication {
-  /** Without INFO, this covers any replica. It is read only after a script has succeeded. */
-  readonly isWritableReplica: boolean;
+  /** `undefined` if the role is unknown. It can cover any replica, and is read only after a script has succeeded. */
+  readonly isWritableReplica: boolean | undefined;
   /** The position of the node's latest write. */
   readonly offset: number;
-  /** The position that each replica has confirmed, or `undefined` if the server refuses INFO. */
+  /** The position that each replica has confirmed, or `undefined` if INFO does not tell. */
   readonly replicas: readonly number[] | undefined;
 }
 
@@ -67,25 +67,29 @@ export class WatchedNode {
   }
 
   async #look(key: string): Promise<void> {
-    const info = await this.unlessRefused(key, 'INFO', 'replication');
-    if (info !== undefined) {
-      this.replication = replicationOf((info as string | Buffer).toString());
-      return;
-    }
-    // No ACL can deny HELLO. Its reply is a list or a map, depending on the protocol.
-    const hello = JSON.stringify((await this.unlessRefused(key, 'HELLO')) ?? []);
-    this.replication = { isWritableReplica: /"role"[,:]"replica"/.test(hello), offset: 0, replicas: undefined };
+    const info =
+      ((await this.unlessRefused(key, 'INFO', 'replication')) as string | Buffer | undefined)?.toString() ?? '';
+    const role = infoField(info, 'role') ?? (await this.#roleInHello(key));
+    this.replication = {
+      // A read-only replica refuses writes by itself. A proxy may also send INFO to one, and scripts to the primary.
+      isWritableReplica:
+        role === undefined ? role : /slave|replica/.test(role) && infoField(info, 'slave_read_only') !== '1',
+      offset: Number(infoField(info, 'master_repl_offset') ?? 0),
+      replicas: replicasOf(info),
+    };
+  }
+
+  /** No ACL can deny HELLO. Its reply is a list or a map, depending on the protocol. */
+  async #roleInHello(key: string): Promise<string | undefined> {
+    return /"role"[,:]"(\w+)"/.exec(JSON.stringify((await this.unlessRefused(key, 'HELLO')) ?? []))?.[1];
   }
 }
 
-function replicationOf(info: string): Replication {
-  const online = [...info.matchAll(/^slave\d+:.*state=online,offset=(\d+)/gm)].map(([, offset]) => Number(offset));
+function replicasOf(info: string): number[] | undefined {
+  const listed = [...info.matchAll(/^slave\d+:.*state=(\w+),offset=(\d+)/gm)];
+  if (listed.length > 0) return listed.flatMap(([, state, offset]) => (state === 'online' ? Number(offset) : []));
   // A hosted service may hide the lines that have the addresses of its replicas.
-  const areHidden = Number(infoField(info, 'connected_slaves')) > 0 && !/^slave\d+:/m.test(info);
-  return {
-    // A read-only replica refuses writes by itself. A proxy may also send INFO to one, and scripts to the primary.
-    isWritableReplica: /slave|replica/.test(infoField(info, 'role')) && infoField(info, 'slave_read_only') !== '1',
-    offset: Number(infoField(info, 'master_repl_offset')),
-    replicas: areHidden ? [Infinity] : online,
-  };
+  const count = infoField(info, 'connected_slaves');
+  if (count === undefined) return undefined;
+  return count === '0' ? [] : [Infinity];
 }

@@ -28,10 +28,9 @@ export type { RedlockStoreOptions } from './redlock-options.js';
  * across the servers. If it misses one during such a restoration, the holder can keep the lock, so check the result
  * with `inspect()`.
  *
- * The guide "Hosted services" lists the permissions that the Redis user needs. Without `+info`, the store detects
- * neither eviction nor a server that is listed under two addresses. Without `+publish +subscribe +unsubscribe` and the
- * channel pattern, it warns once for each server, and waiters poll. A process that keeps reacquiring a key can then
- * starve the others.
+ * The guide "Hosted services" lists the permissions that the Redis user needs. Without
+ * `+publish +subscribe +unsubscribe` and the channel pattern, the store warns once for each server, and waiters poll. A
+ * process that keeps reacquiring a key can then starve the others.
  *
  * @example
  * ```ts

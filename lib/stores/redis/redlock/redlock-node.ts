@@ -9,7 +9,7 @@ import type { RedisClient } from '../client/redis-client.js';
 import { keyPatternOf, RedisConnection, type CallOptions } from '../client/redis-connection.js';
 import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { toLockError, WritableReplicaError } from '../client/redis-errors.js';
-import { wholeMs, type RedisScript } from '../client/redis-script.js';
+import { infoField, wholeMs, type RedisScript } from '../client/redis-script.js';
 import { clusteredArgument, renewScript } from '../client/common-scripts.js';
 import type { StoreListener } from '../client/client-store.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
@@ -18,14 +18,15 @@ import {
   evictionRisks,
   PROBE_TTL_MS,
   readInfo,
+  requirePrimary,
   requireSameDatabase,
   slotsScript,
+  unreported,
 } from '../client/server-checks.js';
 import type { RedlockKeys } from './redlock-keys.js';
 import { CALL_SITE } from './redlock-options.js';
 import {
   databaseScript,
-  identityScript,
   inspectScript,
   transferScript,
   voteBatch,
@@ -227,7 +228,7 @@ export class RedlockNode {
       (probes) => this.#run(slotsScript, probes, [], probing),
       'Each node of Redlock must be an independent server. For a cluster, use redisStore() with a cluster client. Its locks have other names than those of the redlock package.',
     );
-    const runId = await this.#run(identityScript, ['probe'], [], probing);
+    const runId = infoField(await readInfo(this.#connection, keys.lock('probe'), 'server', timeout), 'run_id');
     const other = seen.get(runId ?? '') ?? this;
     if (other !== this) {
       throw new LockOptionsError(
@@ -250,8 +251,13 @@ export class RedlockNode {
     await this.#withdraw(key, owner, 0, probing);
     await this.subscriptions.open(keys.evictions, { onMessage: this.settings.onEviction });
     const memory = await readInfo(this.#connection, keys.lock(key), 'memory', timeout);
-    await this.#connection.requirePrimary(keys.lock(key));
-    this.warnings = checkRisks(evictionRisks(memory, this.address, 'locks'), this.settings, CALL_SITE);
+    const risks = [
+      ...evictionRisks(memory, this.address, 'locks'),
+      ...(await requirePrimary(this.#connection, keys.lock(key))),
+    ];
+    if (runId === undefined)
+      risks.push(unreported(this.address, 'run_id', 'it may be listed twice, and have two votes'));
+    this.warnings = checkRisks(risks, this.settings, CALL_SITE);
   }
 
   /** Throws if the node has not passed its start-up check, and repeats that check in the background. */

@@ -154,17 +154,3 @@ return redis.call('GET', KEYS[1]) and 1 or 0
 );
 
 export const voteBatch = batchOf([voteScript, withdrawScript, inspectScript]);
-
-/**
- * Returns the server's `run_id`, or `undefined` behind a proxy that has none, or if the user may not run INFO.
- *
- * KEYS: 1 any permitted key, because some services refuse scripts without keys
- */
-export const identityScript = script(
-  'identity',
-  (reply) => /^run_id:(\w+)/m.exec(textOf(reply))?.[1],
-  `
-local info = redis.pcall('INFO', 'server')
-return type(info) == 'string' and info or ''
-`,
-);

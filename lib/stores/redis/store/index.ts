@@ -46,7 +46,7 @@ export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
  * - `+publish +subscribe` and the channel pattern serve notifications. Grant all or none of them, and the same to every
  *   process. If one lacks them, the others notice its releases only at their next poll.
  * - `+ping` checks a connection after a timeout, and `+wait` waits for a replica.
- * - `+info` serves the checks for data loss, the detection of replicas, and the ready check of ioredis.
+ * - `+info` serves the detection of replicas, and the checks for data loss. Without it, set `allowDataLoss`.
  *
  * @example
  * ```ts

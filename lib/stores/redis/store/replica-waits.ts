@@ -52,7 +52,7 @@ export class ReplicaWaits implements Replicas {
       const primary = this.#primaryOf(key);
       await primary.node.refresh(key);
       // Without INFO, only WAIT shows whether there is a replica.
-      if (primary.hasReplica || primary.isInfoRefused) await this.#confirm(primary, key);
+      if (primary.hasReplica || primary.areReplicasUnknown) await this.#confirm(primary, key);
     };
     try {
       await tryOnce().catch(tryOnce);
@@ -91,7 +91,7 @@ export class ReplicaWaits implements Replicas {
     this.#lastWaitAt = systemClock.now();
     await primary.confirm(key);
     const refusal = primary.node.refusalOf('WAIT');
-    if (refusal && !primary.isInfoRefused) this.#warnOfRefusal(refusal);
+    if (refusal && !primary.areReplicasUnknown) this.#warnOfRefusal(refusal);
   }
 
   #warnOfRefusal(error: unknown): void {
@@ -136,8 +136,7 @@ class Primary {
     private readonly warn: (warning: string) => void,
   ) {}
 
-  /** Whether the server refuses INFO. */
-  get isInfoRefused(): boolean {
+  get areReplicasUnknown(): boolean {
     return this.node.replication.replicas === undefined;
   }
 
@@ -155,7 +154,8 @@ class Primary {
    */
   probeWithoutInfo(key: string): Promise<void> | undefined {
     const { node, connection } = this;
-    if (this.#counting || !this.isInfoRefused || this.#hasSeenReplica || node.refusalOf('WAIT')) return this.#counting;
+    if (this.#counting || !this.areReplicasUnknown || this.#hasSeenReplica || node.refusalOf('WAIT'))
+      return this.#counting;
     if (systemClock.now() < this.#nextCountAt || !connection.readiness.isReady(key)) return undefined;
     this.#nextCountAt = systemClock.now() + COUNT_INTERVAL_MS;
     this.#counting = connection

@@ -1,6 +1,6 @@
 import { unlessAborted } from '../../../utils/cancellation.js';
 import { section } from '../../../utils/pages.js';
-import { checkRisks, crashRisk, type EFFECT_OF_LOSS } from '../../common/data-loss.js';
+import { checkRisks, crashRisk, EFFECT_OF_LOSS } from '../../common/data-loss.js';
 import type { Opening } from '../../common/lifecycle.js';
 import { closedError } from '../../common/store-errors.js';
 import { closeDriver, driverFor } from '../client/driver-factory.js';
@@ -10,7 +10,15 @@ import { keyPatternOf, RedisConnection } from '../client/redis-connection.js';
 import { describeClient, type RedisDriver } from '../client/redis-driver.js';
 import { infoField } from '../client/redis-script.js';
 import { Subscriptions } from '../client/redis-subscriptions.js';
-import { detectHashSlots, evictionRisks, readInfo, requireSameDatabase, slotsScript } from '../client/server-checks.js';
+import {
+  detectHashSlots,
+  evictionRisks,
+  readInfo,
+  requirePrimary,
+  requireSameDatabase,
+  slotsScript,
+  unreported,
+} from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
 import { atOnce, ReplicaConfirmations, type Replicas } from './redis-replicas.js';
 import { ReplicaWaits } from './replica-waits.js';
@@ -120,16 +128,15 @@ export class StoreConnections {
   }
 
   /**
-   * Checks the settings under which locks or records are lost, as far as the user may run INFO. Returns the warnings.
+   * Checks the settings under which locks or records are lost. Returns the warnings.
    *
-   * @throws LockOptionsError if such a setting is not accepted
+   * @throws LockOptionsError if such a setting is not ruled out, and not accepted
    * @throws LockStoreError if the server is a replica, or INFO gets no reply
    */
   async check(): Promise<readonly string[]> {
     const probe = this.profile.nameOf('probe');
     const findings = await this.#examineAll(this.profile.keeps);
-    await this.requests.requirePrimary(probe);
-    const warnings = this.#judge(findings);
+    const warnings = this.#judge([...findings, { risks: await requirePrimary(this.requests, probe), incidents: [] }]);
     await this.replicas.open?.(probe);
     return warnings;
   }
@@ -170,13 +177,16 @@ export class StoreConnections {
     const sections = keeps === 'locks' ? ['memory'] : ['memory', 'replication', 'persistence'];
     const info = (await Promise.all(sections.map((each) => readInfo(this.requests, name, each)))).join('\n');
     const risks = keeps === this.profile.keeps ? evictionRisks(info, address, keeps) : [];
-    const isOnlyCopy = infoField(info, 'aof_enabled') === '0' && infoField(info, 'connected_slaves') === '0';
-    if (keeps === 'locks' || !isOnlyCopy) return { risks, incidents: [] };
+    const copies = ['aof_enabled', 'connected_slaves'];
+    if (keeps === 'locks' || copies.some((each) => Number(infoField(info, each)) > 0)) return { risks, incidents: [] };
+    const hidden = copies.filter((each) => infoField(info, each) === undefined).join(' or ');
     // A server that has had a replica, or has been one, counts the bytes of its writes. The count outlasts the backlog.
     const hasReplicated = ['repl_backlog_active', 'master_repl_offset'].some(
       (each) => Number(infoField(info, each)) > 0,
     );
-    const risk = crashRisk(`redis at ${address}`, keeps, hasReplicated ? LOST_REPLICA : SNAPSHOTS_ONLY);
+    const risk = hidden
+      ? unreported(address, hidden, `a crash may lose the latest ${keeps}, and ${EFFECT_OF_LOSS[keeps]}`)
+      : crashRisk(`redis at ${address}`, keeps, hasReplicated ? LOST_REPLICA : SNAPSHOTS_ONLY);
     return hasReplicated ? { risks, incidents: [risk] } : { risks: [...risks, risk], incidents: [] };
   }
 

@@ -1,6 +1,7 @@
 import { errorOf, LockOptionsError } from '../../../core/errors/index.js';
 import { readText, unlessNull } from '../../../sql-access/results.js';
 import { mysqlDdl } from '../../../sql-access/tables/mysql-ddl.js';
+import type { LossySetting } from '../../common/data-loss.js';
 import type { SqlDatabase } from '../sql-database.js';
 import type { RunSql } from '../statement.js';
 import { isConflict, setOnOwnPool, toLockError } from './mysql-errors.js';
@@ -10,10 +11,7 @@ import { MysqlClientPool } from './mysql-pool.js';
 // Parameter markers, and whitespace that `statement()` would collapse.
 const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
-const DELAYED_LOG_FLUSH = {
-  setting: 'innodb_flush_log_at_trx_commit = 0',
-  fix: 'Set it to 1, which slows every commit of the server, because each then waits for the disk',
-};
+const LOG_FLUSH = 'innodb_flush_log_at_trx_commit';
 
 /** Describes the database of a lock store or a record store. Its pool connects on first use. */
 export function mysqlDatabase(settings: MysqlSettings): SqlDatabase & { readonly pool: MysqlClientPool } {
@@ -33,7 +31,7 @@ export function mysqlDatabase(settings: MysqlSettings): SqlDatabase & { readonly
       return {
         schema: await findDatabase(run, pool.database, callSite),
         role: readText(rows[0]?.['account'], 'account'),
-        lossySettings: variables.get('innodb_flush_log_at_trx_commit') === '0' ? [DELAYED_LOG_FLUSH] : [],
+        lossySettings: lossySettingsOf(variables.get(LOG_FLUSH)),
       };
     },
     isConflict,
@@ -60,17 +58,24 @@ export function requireSupportedVersion(version: string, address: string, callSi
 /** Reads the settings of the session by name. Unlike `@@name`, SHOW does not fail for one that the server lacks. */
 async function readVariables(run: RunSql): Promise<ReadonlyMap<string, string>> {
   const { rows } = await run(
-    'SHOW SESSION VARIABLES WHERE Variable_name IN ' +
-      "('log_bin', 'binlog_format', 'sql_mode', 'innodb_flush_log_at_trx_commit')",
+    `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'sql_mode', '${LOG_FLUSH}')`,
     [],
   );
   return new Map(rows.map((row) => [readText(row['Variable_name'], 'name'), readText(row['Value'], 'value')]));
 }
 
+function lossySettingsOf(logFlush: string | undefined): LossySetting[] {
+  if (logFlush !== undefined && logFlush !== '0') return [];
+  const setting = logFlush ? `${LOG_FLUSH} = 0` : `a hidden ${LOG_FLUSH}, which may be 0`;
+  return [
+    { setting, fix: 'Set it to 1, which slows every commit of the server, because each then waits for the disk' },
+  ];
+}
+
 /** @throws LockOptionsError for a setting that no statement of the start-up would reveal */
 function requireSupportedSettings(variables: ReadonlyMap<string, string>, address: string, callSite: string): void {
   // A replica would run the statement itself, and `ON_PRIMARY` fails there.
-  if (variables.get('log_bin') === 'ON' && variables.get('binlog_format') === 'STATEMENT') {
+  if (variables.get('log_bin') !== 'OFF' && variables.get('binlog_format') === 'STATEMENT') {
     throw new LockOptionsError(
       `${callSite}: the server at ${address} has binlog_format = STATEMENT. The statements of the store fail on a ` +
         'read-only replica, which would stop its replication. Use another store, or set binlog_format to MIXED or ROW on every replica first, and then on this server.',

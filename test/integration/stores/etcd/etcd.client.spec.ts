@@ -173,6 +173,7 @@ describe('open()', () => {
       message: expect.stringMatching(/has version 3\.5\.12.*Upgrade every member.*allowDataLoss/),
     });
     expect((await open({ client: clientOf('3.5.12'), allowDataLoss: true })).warnings).toEqual([]);
+    await expect(open({ client: clientOf('') })).rejects.toThrow(/does not report its version.*allowDataLoss/);
     await open({ client: clientOf('3.5.13') });
   });
 

@@ -1,6 +1,8 @@
 import { afterAll, expect, it } from '@jest/globals';
 import callbackMysql from 'mysql2';
 import mysql, { type RowDataPacket } from 'mysql2/promise';
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { LockErrorCode } from '../../../../lib/core/errors/index.js';
 import { mysqlRecords, mysqlSchema, mysqlStore } from '../../../../lib/stores/sql/mysql/index.js';
 import { onMysql } from '../../../../tools/servers/mysql-server.js';
@@ -97,6 +99,33 @@ it.each([mysqlStore, mysqlRecords])('%p refuses a delayed flush of the log, unle
     message: expect.stringMatching(/has innodb_flush_log_at_trx_commit = 0.*Set it to 1.*allowDataLoss/),
   });
   await accepting.open();
+});
+
+it.each([
+  ['innodb_flush_log_at_trx_commit', '0', /has a hidden innodb_flush_log_at_trx_commit.*allowDataLoss/],
+  ['log_bin', undefined, /has binlog_format = STATEMENT/],
+])('takes a hidden %s for unknown', async (variable, value, refusal) => {
+  await configure(value ? `${variable} = ${value}` : "binlog_format = 'STATEMENT'");
+  inProduction(cleanUps);
+  const url = new URL(pair.url);
+  const { port, hostname } = url;
+  // The server is asked for a variable that it lacks.
+  const proxy = createServer((client) => {
+    const upstream = connect(Number(port), hostname).on('error', () => client.destroy());
+    upstream
+      .pipe(client)
+      .on('close', () => upstream.destroy())
+      .on('error', () => undefined);
+    client.setEncoding('latin1').on('data', (data: string) => {
+      upstream.write(data.replace(`'${variable}'`, `'_${variable.slice(1)}'`), 'latin1');
+    });
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  url.port = String((proxy.address() as AddressInfo).port);
+  const store = mysqlStore({ ...options, connection: url.href });
+  cleanUps.push(() => store.close().finally(() => proxy.close()));
+
+  await expect(store.open()).rejects.toThrow(refusal);
 });
 
 it('refuses statement-based logging before it has created a table, and does not retry', async () => {

@@ -14,7 +14,7 @@ import { RestrictingProxy, type Restrictions } from '../../../../tools/servers/r
 import { TcpProxy } from '../../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../../support/clean-ups.js';
 import { silent } from '../../../support/fakes/silent-logger.js';
-import { documentedAcl } from '../../../support/stores/redis/hosted-redis.js';
+import { documentedAcl, withoutFields } from '../../../support/stores/redis/hosted-redis.js';
 import { clientFamilies } from '../../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../../support/stores/redis/redis-cluster-clients.js';
 import { NEVER, newOwner, request, take } from '../../../support/stores/requests.js';
@@ -173,6 +173,14 @@ it('waits for a replica although the user may not run INFO', async () => {
     return isReplicated(early.store, replica);
   });
   expect([...early.warnings, ...late.warnings]).toEqual([]);
+});
+
+it.each(['connected_slaves|slave0', 'slave0', 'role'])('waits for a replica if INFO lacks %s', async (fields) => {
+  const { primary, replica, gate } = await startPair();
+  const { url } = await started(RestrictingProxy.start(primary.port, withoutFields(fields)));
+  const { store } = await openLocks({ url });
+  gate.lag(LAG);
+  expect(await isReplicated(store, replica)).toBe(true);
 });
 
 it.each(['stalled', 'died'])(

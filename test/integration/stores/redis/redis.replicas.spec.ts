@@ -59,11 +59,6 @@ describe('a server without a replica', () => {
       await Promise.all([before.close(), after.close()]);
     }
   });
-
-  test('causes no warning for records if the user may not run INFO', async () => {
-    const { url } = await start('--user', 'default', 'on', 'nopass', '~*', '&*', '+@all', '-info');
-    expect(await recordWarningsOf(url)).toEqual([]);
-  });
 });
 
 describe('a server with a memory limit', () => {
@@ -79,18 +74,6 @@ describe('a server with a memory limit', () => {
     expect(await warningsOf({ url: refusing.url })).toEqual([]);
     const boundless = await start('--maxmemory-policy', 'allkeys-lru');
     expect(await warningsOf({ url: boundless.url })).toEqual([]);
-  });
-
-  test('causes no warning if the user may not run INFO', async () => {
-    const { url } = await start('--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru');
-    const admin = await (clientFamilies[0] as ClientFamily).connect({ url });
-    await admin.send('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info');
-    admin.close();
-    const store = new URL(url);
-    const client = clientFamilies.find(({ name }) => name === 'redis6') as ClientFamily;
-    const connected = await client.connect({ url: store.href, username: 'app', password: 'secret' });
-    expect(await warningsOf({ client: connected.client })).toEqual([]);
-    connected.close();
   });
 });
 

@@ -11,11 +11,13 @@ import { findRedis6, hasServer } from '../../../../tools/servers/binaries.mjs';
 import { RedisCluster } from '../../../../tools/servers/redis/redis-cluster.js';
 import { ask } from '../../../../tools/servers/redis/redis-sentinel-ask.js';
 import { RedisServer } from '../../../../tools/servers/redis/redis-server.js';
+import { RestrictingProxy } from '../../../../tools/servers/redis/restricting-proxy.js';
 import { TcpProxy } from '../../../../tools/servers/tcp-proxy.js';
 import { serverStarter, storeOpener, useCleanUps } from '../../../support/clean-ups.js';
 import { silent } from '../../../support/fakes/silent-logger.js';
 import { jobOf } from '../../../support/job-fleet.js';
 import { inProduction } from '../../../support/stores/in-production.js';
+import { withoutFields } from '../../../support/stores/redis/hosted-redis.js';
 import { clientFamilies } from '../../../support/stores/redis/redis-clients.js';
 import { clusterClients } from '../../../support/stores/redis/redis-cluster-clients.js';
 import { NEVER, newOwner, take } from '../../../support/stores/requests.js';
@@ -33,6 +35,11 @@ const commandTimeout = '10s';
 const nodeTimeout = '10s';
 
 const start = (...args: string[]) => started(RedisServer.start({ args }));
+
+/** Returns the URL of a proxy that hides fields of the server's replies. */
+async function hiding(fields: string, { port }: RedisServer): Promise<string> {
+  return (await started(RestrictingProxy.start(port, withoutFields(fields)))).url;
+}
 
 async function warningsOf(store: LockStore | RecordStore): Promise<string[]> {
   const warnings: string[] = [];
@@ -61,8 +68,46 @@ describe.each<[string, (url: string, allowDataLoss?: boolean) => Promise<LockSto
     expect(await warningsOf(await create(url))).toEqual([expect.stringContaining('volatile-lru')]);
   });
 
-  it('opens for a user who may not run INFO', async () => {
-    expect(await warningsOf(await create((await start(...EVICTING, ...WITHOUT_INFO)).url))).toEqual([]);
+  it.each([
+    ['maxmemory', 'has the maxmemory-policy volatile-lru'],
+    ['maxmemory_policy', 'does not report maxmemory_policy'],
+    ['maxmemory|maxmemory_policy', 'does not report maxmemory_policy'],
+  ])('opens on a server that evicts and hides %s only with allowDataLoss', async (fields, refusal) => {
+    const url = await hiding(fields, await start(...EVICTING, '--appendonly', 'yes'));
+    await expect(opened(await create(url))).rejects.toThrow(new RegExp(`${refusal}.* allowDataLoss: true`));
+    expect(await warningsOf(await create(url, true))).toEqual([]);
+  });
+
+  it.each([
+    ['maxmemory|connected_slaves', ['--maxmemory', '100mb', '--maxmemory-policy', 'noeviction']],
+    ['maxmemory_policy', ['--maxmemory-policy', 'volatile-lru']],
+  ])('opens on a server that hides %s, if its other fields show that it is safe', async (fields, args) => {
+    expect(await warningsOf(await create(await hiding(fields, await start(...args, '--appendonly', 'yes'))))).toEqual(
+      [],
+    );
+  });
+
+  it('opens for a user who may not run INFO only with allowDataLoss, or once the ACL has +info', async () => {
+    const { url } = await start(...WITHOUT_INFO, '--user', 'admin', 'on', 'nopass', '+@all', '--appendonly', 'yes');
+    await expect(opened(await create(url))).rejects.toThrow(/does not report .*\+info.* allowDataLoss: true/);
+    expect(await warningsOf(await create(url, true))).toEqual([]);
+    const admin = await clientFamilies[0]!.connect({ url, username: 'admin', password: 'any' });
+    cleanUps.push(() => admin.close());
+    await admin.send('ACL', 'SETUSER', 'default', '+info');
+    expect(await warningsOf(await create(url))).toEqual([]);
+  });
+
+  it('recognizes a writable replica whose INFO has no role', async () => {
+    const url = await hiding('role', await start(...WRITABLE_REPLICA));
+    await expect(opened(await create(url, true))).rejects.toThrow('is a replica that accepts writes');
+  });
+
+  it('refuses a server that reports its role nowhere', async () => {
+    const { port } = await start(...WRITABLE_REPLICA, '--appendonly', 'yes');
+    const command = (name: string, args: readonly string[]) =>
+      name === 'HELLO' && args.length === 0 ? new Error('ERR unknown command') : undefined;
+    const { url } = await started(RestrictingProxy.start(port, { ...withoutFields('role'), command }));
+    await expect(opened(await create(url))).rejects.toThrow(/does not report role.* allowDataLoss: true/);
   });
 
   it.each([
@@ -81,6 +126,25 @@ describe.each<[string, (url: string, allowDataLoss?: boolean) => Promise<LockSto
     await admin.send('REPLICAOF', 'NO', 'ONE');
     await store.open();
   });
+});
+
+it.each(['aof_enabled', 'connected_slaves'])('records are refused on a stock server that hides %s', async (field) => {
+  const url = await hiding(field, await start());
+  await expect(opened(redisRecords({ url, commandTimeout }))).rejects.toThrow(`does not report ${field}`);
+  expect(await warningsOf(redisStore({ url, commandTimeout }))).toEqual([]);
+});
+
+it('Redlock refuses a server that hides its run_id, and so can be listed twice', async () => {
+  const twice = await start();
+  const urls = [twice.url, await hiding('run_id', twice), (await start()).url];
+  await expect(opened(redlockStore({ urls, nodeTimeout }))).rejects.toThrow('does not report run_id');
+});
+
+it('a passing failure of INFO is an outage, and no refusal', async () => {
+  const command = (name: string, [section]: readonly string[]) =>
+    name === 'INFO' && section === 'memory' ? new Error('BUSY Redis is busy running a script') : undefined;
+  const { url } = await started(RestrictingProxy.start((await start(...EVICTING)).port, { command }));
+  await expect(opened(redisStore({ url, commandTimeout }))).rejects.toMatchObject({ retryable: true });
 });
 
 describe.each(clientFamilies)('$name', (family) => {

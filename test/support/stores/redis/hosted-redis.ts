@@ -32,6 +32,11 @@ const SERVERLESS: Restrictions = {
     ),
 };
 
+/** Hides the fields of INFO whose names match `pattern`. Renaming them keeps the length of the reply. */
+export function withoutFields(pattern: string): Restrictions {
+  return { reply: (text) => text.replace(new RegExp(`^(${pattern}):`, 'gm'), (field) => `_${field.slice(1)}`) };
+}
+
 /** Imitates ElastiCache Serverless: one cluster node with all slots, sharded pub/sub, and restricted commands. */
 export class ServerlessRedis {
   private constructor(

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { RedlockKeys } from '../../../../lib/stores/redis/redlock/redlock-keys.js';
-import { identityScript, inspectScript, voteScript } from '../../../../lib/stores/redis/redlock/redlock-scripts.js';
+import { inspectScript, voteScript } from '../../../../lib/stores/redis/redlock/redlock-scripts.js';
 
 const me = 'a'.repeat(32);
 
@@ -31,6 +31,5 @@ describe('names and values', () => {
       seen: { owner: me, label: undefined, remaining: Infinity },
     });
     expect(voteScript.read(['1'], 1)).toEqual({ granted: true });
-    expect(identityScript.read('redis_version:7.0.15\r\nrun_id:abc123\r\ntcp_port:1\r\n', 0)).toBe('abc123');
   });
 });
