@@ -145,8 +145,9 @@ export function evictionRisks(memory: string, address: string, keeps: 'locks' | 
   }
   return [
     `redis at ${address} has the maxmemory-policy ${policy}, which evicts ${keeps} when memory is full, so ` +
-      `${EFFECT_OF_LOSS[keeps]}. If the server holds no cache, see ${steps}. ` +
-      `Otherwise, keep ${keeps} on a separate Redis server that does not evict. Existing ${keeps} do not move, so first ` +
+      `${EFFECT_OF_LOSS[keeps]}. If the server holds no cache, set noeviction as in ${steps}. A managed Redis has that ` +
+      "setting in its parameter group, or as the database's eviction policy. " +
+      `If it is a cache, keep ${keeps} on a separate Redis server that does not evict. Existing ${keeps} do not move, so first ` +
       'see "Changing a running system" there.',
   ];
 }

@@ -25,7 +25,9 @@ import { ReplicaWaits } from './replica-waits.js';
 
 const SNAPSHOTS_ONLY = {
   setting: 'neither an append-only file nor a replica',
-  fix: `Follow ${section('Turning on appendonly', 'guides/production.md')}, because a restart with that setting alone deletes all keys`,
+  fix:
+    `Follow ${section('Turning on appendonly', 'guides/production.md')}, because a restart with that setting alone deletes all keys. ` +
+    "On a managed Redis, add a replica or turn on data persistence in the provider's console",
 };
 
 const LOST_REPLICA = {

@@ -61,7 +61,9 @@ describe.each<[string, (url: string, allowDataLoss?: boolean) => Promise<LockSto
     const { url } = await start(...EVICTING, '--appendonly', 'yes');
     await expect(opened(await create(url))).rejects.toMatchObject({
       code: 'LOCK_OPTIONS',
-      message: expect.stringMatching(`maxmemory-policy volatile-lru.* allowDataLoss: true to ${name}\\(\\)`),
+      message: expect.stringMatching(
+        `maxmemory-policy volatile-lru.*managed Redis.*parameter group.* allowDataLoss: true to ${name}\\(\\)`,
+      ),
     });
     expect(await warningsOf(await create(url, true))).toEqual([]);
     process.env['NODE_ENV'] = 'development';
@@ -191,7 +193,7 @@ describe.each([['7', undefined], ...(hasServer('redis6') ? [['6.0', findRedis6()
     const { url } = await stock();
     expect(await warningsOf(redisStore({ url, commandTimeout }))).toEqual([]);
     await expect(opened(redisRecords({ url, commandTimeout }))).rejects.toThrow(
-      /neither an append-only file nor a replica.*"Turning on appendonly".* allowDataLoss: true to redisRecords/,
+      /neither an append-only file nor a replica.*"Turning on appendonly".*managed Redis.*persistence.* allowDataLoss: true to redisRecords/,
     );
     expect(await warningsOf(redisRecords({ url, commandTimeout, allowDataLoss: true }))).toEqual([]);
   });
