@@ -20,8 +20,6 @@ const MIN_REPLACEMENT_INTERVAL_MS = 250;
 export interface RecoverySettings {
   /** The time that a new connection may take, in ms. */
   readonly connectTimeout: number;
-  /** The time for which WAIT may block a healthy connection, in ms. */
-  readonly waitReplicas?: { readonly timeout: number } | false | undefined;
 }
 
 /**
@@ -141,8 +139,7 @@ export class RecoveringDriver implements RedisDriver {
       // A client whose socket has closed reconnects by itself. A cluster client even stays ready meanwhile.
       (error: unknown) => (isSilent = current.ready && isTimeout(error)),
     );
-    const { waitReplicas } = this.settings;
-    this.#replace(PING_GRACE_MS + (waitReplicas ? 2 * waitReplicas.timeout : 0), () => isSilent);
+    this.#replace(PING_GRACE_MS, () => isSilent);
   }
 
   reportError(error: unknown, start: number): void {

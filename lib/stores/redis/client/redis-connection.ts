@@ -5,7 +5,7 @@ import { ScriptBatches, type BatchScript } from './redis-batches.js';
 import type { RedisDriver, RedisNode } from './redis-driver.js';
 import { isMoved, isNoScript, isReplica, isTimeout, toLockError, WritableReplicaError } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
-import { listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
+import { infoField, integerOf, listOf, parseReply, textOf, type RedisScript } from './redis-script.js';
 import { drainOutbox } from './common-scripts.js';
 import { WatchedNode } from './watched-node.js';
 
@@ -47,6 +47,7 @@ export class RedisConnection {
   /** The commands in flight that block their connection, and the time for which one may do so, in ms. */
   readonly #blocking = { count: 0, duration: 0 };
   #lastReplyAt = -Infinity;
+  #hasClientInfo = true;
   #closed: Error | undefined;
 
   constructor(
@@ -126,6 +127,24 @@ export class RedisConnection {
     const node = nodes.get(address) ?? new WatchedNode(this);
     nodes.set(address, node);
     return node;
+  }
+
+  /**
+   * Identifies the connection to a node by its client ID and the addresses of both ends. Redis 6.0 lacks CLIENT INFO,
+   * which the start-up probe finds out. The ID is unique within one run of a server, so the run ID serves there.
+   */
+  async identify(node: RedisNode): Promise<string> {
+    if (this.#hasClientInfo) {
+      try {
+        const text = textOf(await node.command('CLIENT', 'INFO'));
+        return /^id=\d+ addr=\S+ laddr=\S+/.exec(text)?.[0] ?? text;
+      } catch (error) {
+        if (!/Unknown subcommand or wrong number/.test(String(error))) throw error;
+        this.#hasClientInfo = false;
+      }
+    }
+    const [id, info] = await Promise.all([node.command('CLIENT', 'ID'), node.command('INFO', 'server')]);
+    return `${integerOf(id)} ${infoField(textOf(info), 'run_id')}`;
   }
 
   /** Waits until a request for `key` can be sent. */

@@ -1,14 +1,19 @@
-import { LockStoreError } from '../../../core/errors/index.js';
+import { systemClock } from '../../../core/contract/index.js';
+import { section } from '../../../utils/pages.js';
 import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
-import type { RedisNode } from '../client/redis-driver.js';
-import { integerOf, textOf, type RedisScript } from '../client/redis-script.js';
+import { isReplica, sanitized } from '../client/redis-errors.js';
+import type { RedisScript } from '../client/redis-script.js';
+import { slotsScript } from '../client/server-checks.js';
+import type { WatchedNode } from '../client/watched-node.js';
+import type { RedisSettings } from './redis-options.js';
+import { ReplicaWaits, SERVER_TICK_MS, type Policy, type Reporting } from './replica-waits.js';
 
-/** The number of replicas that must confirm a write, and the time that they have. */
-interface WaitReplicas {
-  readonly count: number;
-  /** The timeout of WAIT, in ms. */
-  readonly timeout: number;
-}
+/** Long enough for a replica on another continent. A call is delayed by this much when its replica has just died. */
+const WAIT_MS = 500;
+/** A reply can be held up by the WAIT ahead of its script, and then by its own. */
+const MAX_DELAY_MS = 2 * (WAIT_MS + SERVER_TICK_MS);
+/** A lease that is shorter could expire during a WAIT that times out. */
+const MIN_TTL_MS = 2 * WAIT_MS;
 
 /** The call of a script whose writes a failover must not lose. */
 export interface Write<T> {
@@ -25,111 +30,105 @@ export interface Write<T> {
   readonly inTurn?: <R>(request: () => Promise<R>) => Promise<R>;
 }
 
-/** Runs writes as the option `waitReplicas` says. */
-export interface Replicas {
-  /** See `LockStore.replyDelay`. */
-  readonly replyDelay?: number;
-  /** Called after the start-up checks, with a key that the store's user may access. */
-  open?(key: string): Promise<void>;
-  run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>>;
-}
-
-export const atOnce = <R>(request: () => Promise<R>): Promise<R> => request();
-
-/**
- * Requires replicas to confirm the writes of a connection.
- *
- * WAIT covers only the writes of its own connection, so it would succeed immediately after a reconnect. The
- * connection's identity must therefore be the same before the script and after WAIT. WAIT also blocks its connection,
- * so only one runs at a time, and all writes made in the meantime share the next one.
- *
- * @see https://redis.io/docs/latest/commands/wait/
- */
-export class ReplicaConfirmations implements Replicas {
-  /** By connection: the WAIT in flight, and the one that is queued behind it. */
-  readonly #inFlight = new Map<string, Promise<number>>();
-  readonly #next = new Map<string, Promise<number>>();
-  #hasClientInfo = true;
+/** Runs writes, and follows them with WAIT as the option `waitReplicas` says. */
+export class Replicas {
+  readonly #policy: Policy;
+  readonly #waits = new WeakMap<WatchedNode, ReplicaWaits>();
+  /** Whether the default policy applies, and has passed its trial. */
+  #isOn = false;
+  #hasWarned = false;
+  #lastWaitAt = -Infinity;
 
   constructor(
-    private readonly settings: WaitReplicas,
     private readonly connection: RedisConnection,
-    private readonly subject: 'lock' | 'record' = 'lock',
-  ) {}
+    private readonly option: RedisSettings['waitReplicas'],
+    private readonly reporting: Reporting,
+  ) {
+    this.#policy = option ? { ...option, isRequired: true } : { count: 1, timeout: WAIT_MS, isRequired: false };
+  }
+
+  /** See `LockStore.replyDelay`. */
+  get replyDelay(): number {
+    return this.#isOn && systemClock.now() - this.#lastWaitAt < MAX_DELAY_MS ? MAX_DELAY_MS : 0;
+  }
+
+  /** Tries the WAIT of the default policy, so that the first call meets neither a refusal nor a stalled replica. */
+  async open(key: string): Promise<void> {
+    if (this.option !== undefined) return;
+    const { connection } = this;
+    const tryOnce = async (): Promise<void> => {
+      await connection.ready(key);
+      const waits = this.#waitsOf(key);
+      await waits.node.refresh(key);
+      // Without INFO, only WAIT shows whether there is a replica.
+      if (waits.hasReplica || waits.areReplicasUnknown) await this.#confirm(waits, key);
+    };
+    try {
+      await tryOnce().catch(tryOnce);
+      this.#isOn = true;
+    } catch (error) {
+      if (isReplica(error)) throw error;
+      // Some proxies refuse a command by closing the connection. A server that is down fails this request too.
+      await connection.run(slotsScript, [key], []);
+      this.#warnOfRefusal(error);
+    }
+  }
 
   async run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>> {
     const { connection } = this;
-    const { script, keys, hasWritten, inTurn = atOnce } = write;
+    const { isRequired } = this.#policy;
+    const { script, keys, ttl, hasWritten, inTurn } = write;
     const [key = ''] = keys;
-    const { node, before, result } = await inTurn(async () => {
+    const mayWait = this.#isOn && ttl >= MIN_TTL_MS;
+    const counted = mayWait ? this.#waitsOf(key).probeWithoutInfo(key) : undefined;
+    if (counted) await counted;
+
+    let writer: Promise<string> | undefined;
+    // A redirection would take the script to another connection than the one that has been identified.
+    const sendToNode = async (): Promise<TimedReply<T>> => {
       await connection.ready(key, options);
-      // The script and WAIT go directly to one node, bypassing cluster routing.
       const node = await connection.request(() => connection.driver.node(key), key);
-      const before = connection.request(() => this.#identityOf(node), key);
-      before.catch(() => undefined);
-      return { node, before, result: await connection.run(script, keys, write.args, { ...options, node }) };
-    });
-    // Twice the timeout, because this WAIT may be queued behind one that is in flight.
-    const timeout = 2 * this.settings.timeout + connection.timeout;
-    if (hasWritten(result.reply)) await connection.request(() => this.#confirm(node, before), key, timeout);
-    return result;
-  }
-
-  /**
-   * Rejects unless `count` replicas have confirmed the connection's writes.
-   *
-   * @param before the connection's identity when the script was sent
-   */
-  async #confirm(node: RedisNode, before: Promise<string>): Promise<void> {
-    const { count, timeout } = this.settings;
-    const acknowledged = await this.#enqueue(node, await before);
-    if (acknowledged >= count) return;
-    throw new LockStoreError(
-      `redis at ${this.connection.address}: ${acknowledged} of ${count} replicas confirmed the ${this.subject} within ${timeout} ms (waitReplicas)`,
-    );
-  }
-
-  /**
-   * Identifies a connection by its client ID and the addresses of both ends. Redis 6.0 lacks CLIENT INFO, which the
-   * start-up probe finds out. The ID is unique within one run of a server, so the run ID serves there.
-   */
-  async #identityOf(node: RedisNode): Promise<string> {
-    if (this.#hasClientInfo) {
-      try {
-        const text = textOf(await node.command('CLIENT', 'INFO'));
-        return /^id=\d+ addr=\S+ laddr=\S+/.exec(text)?.[0] ?? text;
-      } catch (error) {
-        if (!/Unknown subcommand or wrong number/.test(String(error))) throw error;
-        this.#hasClientInfo = false;
-      }
-    }
-    const [id, info] = await Promise.all([node.command('CLIENT', 'ID'), node.command('INFO', 'server')]);
-    return `${integerOf(id)} ${/^run_id:\w+/m.exec(textOf(info))?.[0] ?? ''}`;
-  }
-
-  #enqueue(node: RedisNode, identity: string): Promise<number> {
-    const start = (): Promise<number> => {
-      this.#next.delete(identity);
-      const reply = this.#wait(node, identity).finally(() => this.#inFlight.delete(identity));
-      this.#inFlight.set(identity, reply);
-      return reply;
+      writer = connection.request(() => connection.identify(node), key);
+      writer.catch(() => undefined);
+      return connection.run(script, keys, write.args, { ...options, node });
     };
-    const inFlight = this.#inFlight.get(identity);
-    if (inFlight === undefined) return this.#next.get(identity) ?? start();
-    const next = this.#next.get(identity) ?? inFlight.then(start, start);
-    this.#next.set(identity, next);
-    return next;
+    const send = isRequired ? sendToNode : () => connection.run(script, keys, write.args, options);
+    const result = await (inTurn ? inTurn(send) : send());
+    if (!(isRequired || mayWait) || !hasWritten(result.reply)) return result;
+
+    const waits = this.#waitsOf(key);
+    try {
+      if (isRequired || waits.suits(ttl)) await this.#confirm(waits, key, writer);
+      return result;
+    } catch (error) {
+      if (!isReplica(error)) throw error;
+      waits.node.expire();
+      if (write.noRetry) throw error;
+      // The primary was demoted after the script. The repeat leads to its successor, as any request would.
+      return this.run({ ...write, noRetry: true }, options);
+    }
   }
 
-  async #wait(node: RedisNode, identity: string): Promise<number> {
-    const { count, timeout } = this.settings;
-    const [acknowledged, after] = await Promise.all([
-      node.command('WAIT', String(count), String(Math.ceil(timeout))),
-      this.#identityOf(node),
-    ]);
-    if (after === identity) return integerOf(acknowledged);
-    throw new LockStoreError(
-      `redis at ${this.connection.address}: the connection was lost before replicas confirmed the ${this.subject}`,
+  async #confirm(waits: ReplicaWaits, key: string, writer?: Promise<string>): Promise<void> {
+    this.#lastWaitAt = systemClock.now();
+    await waits.confirm(key, writer);
+    const refusal = waits.node.refusalOf('WAIT');
+    if (refusal && !waits.areReplicasUnknown) this.#warnOfRefusal(refusal);
+  }
+
+  #warnOfRefusal(error: unknown): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.reporting.warn(
+      `redis at ${this.connection.address} refuses WAIT (${sanitized(error)?.message}), so the store does not wait for ` +
+        `its replica, and a failover can lose the latest writes. Add +wait as in ${section('Least ACL', 'guides/hosted-services.md')}, ` +
+        'and restart the application. If the service has no WAIT, set waitReplicas: false.',
     );
+  }
+
+  #waitsOf(key: string): ReplicaWaits {
+    const { connection } = this;
+    const create = (node: WatchedNode) => new ReplicaWaits(node, connection, this.#policy, this.reporting);
+    return this.#waits.getOrInsertComputed(connection.watch(key), create);
   }
 }

@@ -3,122 +3,42 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { backoff } from '../../../utils/backoff.js';
 import { sleep } from '../../../utils/clock.js';
 import { endOfTurn } from '../../../utils/end-of-turn.js';
-import { section } from '../../../utils/pages.js';
-import type { CallOptions, RedisConnection, TimedReply } from '../client/redis-connection.js';
-import { isReplica, sanitized } from '../client/redis-errors.js';
-import { integerOf } from '../client/redis-script.js';
-import { slotsScript } from '../client/server-checks.js';
+import type { RedisConnection } from '../client/redis-connection.js';
+import { integerOf, wholeMs } from '../client/redis-script.js';
 import type { WatchedNode } from '../client/watched-node.js';
-import { atOnce, type Replicas, type Write } from './redis-replicas.js';
 
-/** Long enough for a replica on another continent. A call is delayed by this much when its replica has just died. */
-const WAIT_MS = 500;
 /** An idle server checks the timeout of WAIT only ten times a second. */
-const SERVER_TICK_MS = 100;
-/** A reply can be held up by the WAIT ahead of its script, and then by its own. */
-const MAX_DELAY_MS = 2 * (WAIT_MS + SERVER_TICK_MS);
-/** A lease that is shorter could expire during a WAIT that times out. */
-const MIN_TTL_MS = 2 * WAIT_MS;
+export const SERVER_TICK_MS = 100;
 /** A lease must outlast its own WAIT and the one ahead of it, and then those of its first renewal. */
 const MIN_WAITS_PER_TTL = 6;
 /** The pause after a timeout, so that a replica that is always too slow delays few calls. */
 const PAUSE = { initial: 1_000, max: 30_000 };
 const COUNT_INTERVAL_MS = 1_000;
 
-/**
- * The default of `waitReplicas`: waits for one replica while the primary has one that keeps up, and otherwise goes on
- * without. Scripts take their usual way, with batches and redirections, and WAIT follows on the same connection.
- */
-export class ReplicaWaits implements Replicas {
-  readonly #primaries = new WeakMap<WatchedNode, Primary>();
-  #isOn = false;
-  #hasWarned = false;
-  #lastWaitAt = -Infinity;
-
-  constructor(
-    private readonly connection: RedisConnection,
-    private readonly warn: (warning: string) => void,
-  ) {}
-
-  get replyDelay(): number {
-    return systemClock.now() - this.#lastWaitAt < MAX_DELAY_MS ? MAX_DELAY_MS : 0;
-  }
-
-  /** Tries WAIT, so that the first call meets neither a refusal nor a replica that has stalled. */
-  async open(key: string): Promise<void> {
-    const { connection } = this;
-    const tryOnce = async (): Promise<void> => {
-      await connection.ready(key);
-      const primary = this.#primaryOf(key);
-      await primary.node.refresh(key);
-      // Without INFO, only WAIT shows whether there is a replica.
-      if (primary.hasReplica || primary.areReplicasUnknown) await this.#confirm(primary, key);
-    };
-    try {
-      await tryOnce().catch(tryOnce);
-      this.#isOn = true;
-    } catch (error) {
-      if (isReplica(error)) throw error;
-      // Some proxies refuse a command by closing the connection. A server that is down fails this request too.
-      await connection.run(slotsScript, [key], []);
-      this.#warnOfRefusal(error);
-    }
-  }
-
-  async run<T>(write: Write<T>, options?: CallOptions): Promise<TimedReply<T>> {
-    const { script, keys, ttl, hasWritten, inTurn = atOnce } = write;
-    const [key = ''] = keys;
-    const waits = this.#isOn && ttl >= MIN_TTL_MS;
-    const counted = waits ? this.#primaryOf(key).probeWithoutInfo(key) : undefined;
-    if (counted) await counted;
-    const result = await inTurn(() => this.connection.run(script, keys, write.args, options));
-    if (!waits || !hasWritten(result.reply)) return result;
-    const primary = this.#primaryOf(key);
-    if (!primary.hasReplica || ttl < MIN_WAITS_PER_TTL * primary.shortestDuration) return result;
-    try {
-      await this.#confirm(primary, key);
-      return result;
-    } catch (error) {
-      if (!isReplica(error)) throw error;
-      primary.node.expire();
-      if (write.noRetry) throw error;
-      // The primary was demoted after the script. The repeat leads to its successor, as any request would.
-      return this.run({ ...write, noRetry: true }, options);
-    }
-  }
-
-  async #confirm(primary: Primary, key: string): Promise<void> {
-    this.#lastWaitAt = systemClock.now();
-    await primary.confirm(key);
-    const refusal = primary.node.refusalOf('WAIT');
-    if (refusal && !primary.areReplicasUnknown) this.#warnOfRefusal(refusal);
-  }
-
-  #warnOfRefusal(error: unknown): void {
-    if (this.#hasWarned) return;
-    this.#hasWarned = true;
-    this.warn(
-      `redis at ${this.connection.address} refuses WAIT (${sanitized(error)?.message}), so the store does not wait for ` +
-        `its replica, and a failover can lose the latest writes. Add +wait as in ${section('Least ACL', 'guides/hosted-services.md')}, ` +
-        'and restart the application. If the service has no WAIT, set waitReplicas: false.',
-    );
-  }
-
-  #primaryOf(key: string): Primary {
-    const node = this.connection.watch(key);
-    let primary = this.#primaries.get(node);
-    if (primary === undefined) this.#primaries.set(node, (primary = new Primary(node, this.connection, this.warn)));
-    return primary;
-  }
+/** How many replicas are to confirm a write, within how many ms. */
+export interface Policy {
+  readonly count: number;
+  readonly timeout: number;
+  /** Whether a call fails without them. Otherwise it succeeds, and later ones do not wait until one has caught up. */
+  readonly isRequired: boolean;
 }
 
-/** The WAITs of one connection. One runs at a time, and all writes made in the meantime share the next. */
-class Primary {
+export interface Reporting {
+  readonly keeps: 'locks' | 'records';
+  readonly warn: (warning: string) => void;
+}
+
+/**
+ * The WAITs of one connection. WAIT blocks it, so one runs at a time, and all writes made meanwhile share the next.
+ *
+ * @see https://redis.io/docs/latest/commands/wait/
+ */
+export class ReplicaWaits {
   /** The distance of the replica: the time that the fastest confirmation took, in ms, or 0 before the first. */
-  shortestDuration = 0;
+  #shortestDuration = 0;
   #lastDuration = 0;
-  #inFlight: Promise<void> | undefined;
-  #next: Promise<void> | undefined;
+  #inFlight: Promise<unknown> | undefined;
+  #next: Promise<unknown> | undefined;
   /** The timeouts since the last confirmation. */
   #timeouts = 0;
   #pausedUntil = -Infinity;
@@ -133,7 +53,8 @@ class Primary {
   constructor(
     readonly node: WatchedNode,
     private readonly connection: RedisConnection,
-    private readonly warn: (warning: string) => void,
+    private readonly policy: Policy,
+    private readonly reporting: Reporting,
   ) {}
 
   get areReplicasUnknown(): boolean {
@@ -146,6 +67,11 @@ class Primary {
     // The offset starts again when a node of a cluster restarts.
     const keepsUp = replicas?.some((each) => each >= Math.min(this.#catchUpOffset, offset)) ?? this.#hasSeenReplica;
     return keepsUp && systemClock.now() >= this.#pausedUntil;
+  }
+
+  /** Whether a lease of `ttl` ms can be expected to be confirmed in time. */
+  suits(ttl: number): boolean {
+    return this.hasReplica && ttl >= MIN_WAITS_PER_TTL * this.#shortestDuration;
   }
 
   /**
@@ -169,25 +95,29 @@ class Primary {
   }
 
   /**
-   * Resolves when a replica has the writes so far, or has had its time.
+   * Resolves when the replicas have the writes so far, or are not required and have had their time.
    *
-   * @throws LockStoreError if the primary has gone meanwhile, because its successor may lack the writes
+   * @param writer if they are required, the identity of the connection that has run the script. Clients for Sentinel
+   * and Cluster reconnect to a node without notice, and WAIT would succeed at once on the new connection.
+   * @throws LockStoreError also if the primary has gone meanwhile, because its successor may lack the writes
    */
-  confirm(key: string): Promise<void> | undefined {
-    if (this.node.refusalOf('WAIT')) return undefined;
-    return (this.#next ??= this.#takeTurn(key));
+  async confirm(key: string, writer?: Promise<string>): Promise<void> {
+    if (this.node.refusalOf('WAIT')) return;
+    const [waiter, expected] = await Promise.all([(this.#next ??= this.#takeTurn(key)), writer]);
+    if (waiter !== expected) throw this.#lost();
   }
 
-  async #takeTurn(key: string): Promise<void> {
+  async #takeTurn(key: string): Promise<unknown> {
     try {
-      await this.#inFlight;
+      // Too few replicas for earlier writes say nothing about later ones.
+      await (this.policy.isRequired ? this.#inFlight?.catch(() => undefined) : this.#inFlight);
       await this.#letOthersPass();
     } finally {
       this.#next = undefined;
     }
     // The WAIT ahead has timed out.
-    if (systemClock.now() < this.#pausedUntil) return;
-    await (this.#inFlight = this.#wait(key).finally(() => (this.#inFlight = undefined)));
+    if (systemClock.now() < this.#pausedUntil) return undefined;
+    return (this.#inFlight = this.#wait(key).finally(() => (this.#inFlight = undefined)));
   }
 
   /**
@@ -200,30 +130,46 @@ class Primary {
     while (this.connection.isBusy && systemClock.now() + 1 < deadline) await sleep(systemClock, 1);
   }
 
-  async #wait(key: string): Promise<void> {
+  /** Returns the identity of the connection, if the replicas are required. */
+  async #wait(key: string): Promise<unknown> {
     const { node, connection } = this;
+    const { count, timeout, isRequired } = this.policy;
     const requireSameConnection = (): void => {
       // WAIT covers only the writes of its own connection.
-      if (connection.watch(key) === node && connection.driver.ready) return;
-      throw new LockStoreError(`redis at ${connection.address}: the connection was lost before a replica confirmed`);
+      if (connection.watch(key) !== node || !connection.driver.ready) throw this.#lost();
     };
     requireSameConnection();
     const start = systemClock.now();
-    const send = (): Promise<unknown> => node.unlessRefused(key, 'WAIT', '1', String(WAIT_MS));
-    const reply = await connection.block(send, key, WAIT_MS + SERVER_TICK_MS);
+    const wait = ['WAIT', String(count), wholeMs(timeout)] as const;
+    const send = async (): Promise<unknown[]> => {
+      if (!isRequired) return [await node.unlessRefused(key, ...wait)];
+      const target = await connection.driver.node(key);
+      return Promise.all([target.command(...wait), connection.identify(target)]);
+    };
+    const [reply, identity] = await connection.block(send, key, timeout + SERVER_TICK_MS);
     requireSameConnection();
-    if (reply === undefined) return;
-    if (integerOf(reply) === 0) return this.#pause(key);
+    if (node.refusalOf('WAIT')) return undefined;
+    const confirmed = integerOf(reply);
+    if (confirmed < count) {
+      if (!isRequired) return this.#pause(key);
+      const what = `${confirmed} of ${count} replicas confirmed the ${this.reporting.keeps === 'locks' ? 'lock' : 'record'}`;
+      throw new LockStoreError(`redis at ${connection.address}: ${what} within ${timeout} ms (waitReplicas)`);
+    }
     this.#lastDuration = systemClock.now() - start;
-    this.shortestDuration = Math.min(this.shortestDuration || Infinity, this.#lastDuration);
+    this.#shortestDuration = Math.min(this.#shortestDuration || Infinity, this.#lastDuration);
     this.#hasSeenReplica = true;
     this.#timeouts = 0;
+    return identity;
+  }
+
+  #lost(): LockStoreError {
+    return new LockStoreError(`redis at ${this.connection.address}: the connection was lost before replicas confirmed`);
   }
 
   async #pause(key: string): Promise<void> {
     if (this.#timeouts === 0 && this.hasReplica) {
-      this.warn(
-        `redis at ${this.connection.address}: no replica has confirmed a write within ${WAIT_MS} ms. The store goes on ` +
+      this.reporting.warn(
+        `redis at ${this.connection.address}: no replica has confirmed a write within ${this.policy.timeout} ms. The store goes on ` +
           'without waiting until one has caught up, and a failover can meanwhile lose the latest writes.',
       );
     }

@@ -20,8 +20,7 @@ import {
   unreported,
 } from '../client/server-checks.js';
 import type { RedisSettings } from './redis-options.js';
-import { atOnce, ReplicaConfirmations, type Replicas } from './redis-replicas.js';
-import { ReplicaWaits } from './replica-waits.js';
+import { Replicas } from './redis-replicas.js';
 
 const SNAPSHOTS_ONLY = {
   setting: 'neither an append-only file nor a replica',
@@ -75,7 +74,7 @@ export class StoreConnections {
     private readonly profile: StoreProfile,
   ) {
     const { commandTimeout: timeout, pollInterval } = settings;
-    this.replicas = replicasOf(requests, settings, profile);
+    this.replicas = new Replicas(requests, settings.waitReplicas, profile);
     this.subscriptions = new Subscriptions(requests, {
       timeout,
       pollInterval,
@@ -139,7 +138,7 @@ export class StoreConnections {
     const probe = this.profile.nameOf('probe');
     const findings = await this.#examineAll(this.profile.keeps);
     const warnings = this.#judge([...findings, { risks: await requirePrimary(this.requests, probe), incidents: [] }]);
-    await this.replicas.open?.(probe);
+    await this.replicas.open(probe);
     return warnings;
   }
 
@@ -213,17 +212,4 @@ export function defaultTtlOf(settings: RedisSettings, connections: StoreConnecti
   const { source } = settings;
   const failsOver = isClustered(settings, connections) || ('client' in source && isSentinelClient(source.client));
   return failsOver ? FAILOVER_TTL_MS : undefined;
-}
-
-function replicasOf(
-  connection: RedisConnection,
-  { waitReplicas }: RedisSettings,
-  { keeps, warn }: StoreProfile,
-): Replicas {
-  if (waitReplicas === undefined) return new ReplicaWaits(connection, warn);
-  if (waitReplicas) return new ReplicaConfirmations(waitReplicas, connection, keeps === 'locks' ? 'lock' : 'record');
-  return {
-    run: (write, options) =>
-      (write.inTurn ?? atOnce)(() => connection.run(write.script, write.keys, write.args, options)),
-  };
 }

@@ -7,8 +7,9 @@ import type { ConnectionListener, RedisDriver, RedisNode } from '../../../../lib
 import { script } from '../../../../lib/stores/redis/client/redis-script.js';
 import { RedisKeys } from '../../../../lib/stores/redis/store/redis-keys.js';
 import { RedisLocks } from '../../../../lib/stores/redis/store/redis-locks.js';
-import { ReplicaConfirmations } from '../../../../lib/stores/redis/store/redis-replicas.js';
+import { Replicas } from '../../../../lib/stores/redis/store/redis-replicas.js';
 import { lockBatch } from '../../../../lib/stores/redis/store/redis-scripts.js';
+import { endOfTurn } from '../../../../lib/utils/end-of-turn.js';
 import { failureOf } from '../../../support/failure.js';
 import { newOwner } from '../../../support/stores/requests.js';
 import { block, elapse, until } from '../../../support/time.js';
@@ -288,7 +289,13 @@ describe('replica confirmation', () => {
   const waitReplicas = { count: 2, timeout: 50 };
   const write = { script: echoScript, keys: ['key'], args: [], ttl: 10_000, hasWritten: () => true };
   const connectionOf = (driver: FakeDriver, timeout = 100) =>
-    new ReplicaConfirmations(waitReplicas, new RedisConnection(driver, timeout, lockBatch));
+    new Replicas(new RedisConnection(driver, timeout, lockBatch), waitReplicas, {
+      keeps: 'locks',
+      warn: () => undefined,
+    });
+
+  /** WAIT is sent at the end of a turn of the real event loop. */
+  const settle = () => elapse(1).then(endOfTurn);
 
   it('sends WAIT on the connection that ran the script', async () => {
     const driver = new FakeDriver();
@@ -329,7 +336,6 @@ describe('replica confirmation', () => {
     };
     const connection = connectionOf(driver, 60_000);
     const run = () => connection.run(write);
-    const settle = () => elapse(1);
     const first = run();
     await settle();
     const others = Array.from({ length: 20 }, run);
@@ -346,6 +352,20 @@ describe('replica confirmation', () => {
     expect(confirm).toHaveLength(3);
     confirm[2]?.();
     await last;
+  });
+
+  it('gives a write its own WAIT after one that too few replicas have confirmed', async () => {
+    const driver = new FakeDriver();
+    const firstWait = Promise.withResolvers<number>();
+    const waits = [firstWait.promise, 2];
+    driver.respond = async (call) => (call === 'WAIT' ? waits.shift() : 'id=7 addr=a:1 laddr=b:2');
+    const replicas = connectionOf(driver, 60_000);
+    const writes = [replicas.run(write)];
+    await settle();
+    writes.push(replicas.run(write));
+    await settle();
+    firstWait.resolve(1);
+    expect(await Promise.allSettled(writes)).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }]);
   });
 
   it('fails if the connection changed after the write', async () => {
