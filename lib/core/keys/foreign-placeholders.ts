@@ -1,4 +1,5 @@
 // Refuses the placeholders of other tools in a declared key. As plain text, they would give all calls one key.
+import { section } from '../../utils/pages.js';
 import { showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { checkLength } from './lock-key.js';
@@ -12,7 +13,7 @@ export interface KeyContext {
   readonly allowsTag: (rest: string) => boolean;
   /** Returns the advice for a placeholder that names no parameter. `path` is empty if it has no name. */
   readonly advise: (path: string) => string;
-  /** Says how to keep the key, if its text is meant literally. */
+  /** Says how to keep the key as it is. */
   readonly literally: string;
   readonly callSite: string;
 }
@@ -58,10 +59,12 @@ export function refuseForeignPlaceholders(template: string, context: KeyContext)
     const path = pathIn(text);
     const known = [path, camelCase(path)].find((each) => isParameter(each));
     const fix = known === undefined ? context.advise(path) : `Write <${known}> for the parameter's value.`;
-    // No key can contain '${', however it is built.
-    const literally = text.startsWith('${') ? '' : ` If the text is meant literally, ${context.literally}.`;
+    const problem = `${context.callSite}: ${text} is plain text in a key, so it is the same for every value.`;
+    // No key can contain '${', however it is built, so none that has it is deployed.
+    if (text.startsWith('${')) throw new LockKeyError(`${problem} ${fix}`);
     throw new LockKeyError(
-      `${context.callSite}: ${text} is plain text in a key, so it is the same for every value. ${fix}${literally}`,
+      `${problem} If the key is already deployed, or its text is meant literally, ${context.literally}. Otherwise, change it. ${fix} ` +
+        `A new key does not exclude instances that have the old one, and has no records: see ${section('Changing a key', 'guides/changing-a-running-system.md')}.`,
     );
   };
   for (const { 0: text, index, groups: { own, sure, word, tag } = {} } of template.matchAll(SPELLINGS)) {

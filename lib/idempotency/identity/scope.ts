@@ -34,8 +34,8 @@ export async function readScope(scope: Scope, request: unknown, callSite: string
   if (caller === undefined || caller === null || caller === '') {
     const cause = optionError(
       callSite,
-      `scope returned ${show(caller)}, so the method did not run. If the route receives the events of a provider, set webhook: true. ` +
-        "Otherwise refuse an unknown caller in a guard. If everybody may receive the result, set scope: 'global' on the decorator, or in header() if the route uses that. " +
+      `scope returned ${show(caller)}, so the method did not run. Refuse an unknown caller in a guard. If the route receives the events of a provider, set webhook: true. ` +
+        "If everybody may receive the result, set scope: 'global' on the decorator, or in header() if the route uses that. The scope is a part of a header() key, so after these two changes, a retry of an earlier request runs again. " +
         'On a message handler, scope receives the client or the context, and not the payload',
     );
     logger.error(cause.message);

@@ -5,7 +5,7 @@ const UNRELATED = 'If the lock protects nothing that the transaction reads or wr
 const KEEP_LOCKS =
   'Wrap that transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
   "If it is the callback of a supported ORM, it is enough to make the ORM's instance a provider. " +
-  `Or replace this lock with lockInTransaction(), in all code that uses its key. ${UNRELATED}`;
+  UNRELATED;
 
 const IGNORE_SNAPSHOT =
   'Set ignoreSnapshot: true instead if it reads the protected data only with FOR UPDATE, if all that write that data are ' +
@@ -29,5 +29,5 @@ export const LEFT_OPEN = `it has left a transaction open, and its lock has ended
 
 export const RECORD_IN_TRANSACTION =
   'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +
-  'inside the call, or use onceInTransaction(), which starts without records. If a rollback does not undo the work, ' +
-  'as with a charge or an e-mail, set ignoreTransaction: true';
+  'inside the call. If a rollback does not undo the work, as with a charge or an e-mail, set ignoreTransaction: true. ' +
+  'Both keep the records. onceInTransaction() does not know them, so with it, a repeat of an earlier call runs again';

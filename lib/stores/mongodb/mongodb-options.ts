@@ -165,8 +165,8 @@ function refuseIgnored({ text, parameters }: MongodbUrl, options: MongodbSetting
   if (parameters.some(({ key }) => key === 'dbname')) {
     throw optionError(
       callSite,
-      'the parameter dbName of url has no effect. Remove it, and name the database in the path or in the option database. ' +
-        `Another database has other locks and records. ${BEFORE_CHANGING_STORE}`,
+      'the parameter dbName of url has no effect. Remove it, which keeps the locks and records where they are. ' +
+        `Another database, in the path or in the option database, has other locks and records. ${BEFORE_CHANGING_STORE}`,
     );
   }
   const names = [

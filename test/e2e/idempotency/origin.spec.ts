@@ -352,7 +352,11 @@ describe('a scope', () => {
   ])('that returns nothing gives 500, and the error names the option for webhooks: %s, %p', async (path, id) => {
     const { send } = await start();
     const response = await send({ path, ...keyed(as({ id })) });
-    expect([response.status, runs, log.errors]).toEqual([500, 0, [expect.stringContaining('set webhook: true')]]);
+    expect([response.status, runs, log.errors]).toEqual([
+      500,
+      0,
+      [expect.stringMatching(/in a guard.*set webhook: true.* runs again/)],
+    ]);
     expect(response.body).not.toContain('webhook');
   });
 

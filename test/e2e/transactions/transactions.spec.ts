@@ -87,7 +87,9 @@ describe('the transactions of a library', () => {
     const imports = [IdempotencyModule.forRoot({ records: memoryRecords() })];
     const app = await compile({ imports, providers: [{ provide: 'db', useValue: db }] });
     const call = () => app.get(IdempotencyService).run('a', () => 'ran');
-    await expect(db.transaction().execute(call)).rejects.toThrow('onceInTransaction()');
+    await expect(db.transaction().execute(call)).rejects.toThrow(
+      'Both keep the records. onceInTransaction() does not know them',
+    );
   });
 
   it('log a call that times out behind their lock, and name the option', async () => {

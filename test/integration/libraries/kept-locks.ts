@@ -24,7 +24,7 @@ const cls = await import('@nestjs-cls/transactional');
 const { TransactionalAdapterTypeOrm } = await import('@nestjs-cls/transactional-adapter-typeorm');
 const typeormTransactional = await import('typeorm-transactional');
 
-const UNFOLLOWED = /keepLocks\(\(\) => …\).*lockInTransaction\(\).*ignoreTransaction/;
+const UNFOLLOWED = /keepLocks\(\(\) => …\)(?!.*lockInTransaction).*ignoreTransaction/;
 const OLD_SNAPSHOT = /REPEATABLE READ.*READ COMMITTED/;
 const COMMITTED = 'READ COMMITTED';
 

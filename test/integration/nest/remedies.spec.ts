@@ -16,6 +16,7 @@ import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js
 import {
   DispatchJobs,
   DistributedLock,
+  LockContendedError,
   LockKey,
   lockKey,
   LockService,
@@ -115,6 +116,47 @@ describe('a name that @Transactional() hides', () => {
 
   it('is advised no position', async () => {
     expect(await messageOf(() => define(DistributedLock('order:<orderId>')))).not.toMatch(/<\d/);
+  });
+});
+
+describe("a deployed key with another tool's placeholder", () => {
+  const DEPLOYED = 'order:{orderId}';
+  type Key = string | ((dto: { orderId: string }) => string | string[]);
+
+  function define(key: Key) {
+    class Orders {
+      @DistributedLock(key, { wait: 0 })
+      async pay(_dto: { orderId: string }) {}
+    }
+    return Orders;
+  }
+
+  /** Returns whether a call is kept out by an instance of the previous deploy that holds `held`. */
+  async function isExcluded(key: Key, held: string): Promise<boolean> {
+    const Orders = define(key);
+    const { app } = await start({ providers: [Orders] });
+    await using _previous = await app.get(LockService).acquire(held);
+    return await app
+      .get(Orders)
+      .pay({ orderId: '7' })
+      .then(
+        () => false,
+        (error: unknown) => error instanceof LockContendedError,
+      );
+  }
+
+  it('is kept by the first remedy, and the second says that it makes another key', async () => {
+    const message = await messageOf(() => define(DEPLOYED));
+    const [, kept, placeholder] = /\(\) => '(.+?)'|(<.+?>)/.exec(message)!;
+    expect(await isExcluded(kept ? () => kept : `order:${placeholder}`, DEPLOYED)).toBe(true);
+    expect(message).toMatch(/<_?dto\.orderId>.* does not exclude .*"Changing a key"/);
+  });
+
+  it('is changed in two deploys that each exclude the one before', async () => {
+    const both = (dto: { orderId: string }) => ['order:{orderId}', lockKey`order:${dto.orderId}`];
+    const guide = pages().find(({ file }) => file === 'docs/guides/changing-a-running-system.md')!.text;
+    expect(guide).toContain("=> ['order:{orderId}', lockKey`order:${dto.orderId}`]");
+    expect([await isExcluded(both, DEPLOYED), await isExcluded(both, 'order:7')]).toEqual([true, true]);
   });
 });
 

@@ -72,9 +72,8 @@ describe.each([
     ['dto.id', '<dto.id>'],
     ['0', '<0>'],
   ])('refuses %p on a method that takes a DTO, and suggests %s', (key, spelling) => {
-    expect(define(key, 'byDto')).toThrow(
-      `is plain text in a key, so it is the same for every value. Write ${spelling}`,
-    );
+    expect(define(key, 'byDto')).toThrow('is plain text in a key, so it is the same for every value.');
+    expect(define(key, 'byDto')).toThrow(`. Write ${spelling}`);
   });
 
   it.each<[string, keyof Methods, string]>([

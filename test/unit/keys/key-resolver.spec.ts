@@ -205,7 +205,7 @@ describe('a key template', () => {
     [':orderId', /Write <orderId>/],
     ['order/:orderId', /Write <orderId>/],
     ['order::orderId', /Write <orderId>/],
-    ['order:orderId', /Write <orderId>.*\(\) => 'order:orderId'/],
+    ['order:orderId', /\(\) => 'order:orderId'.*Write <orderId>/],
     ['order:{0}', /Write <0>/],
     ['item:<dto.id>/:orderId', /Write <orderId>/],
     ['order::all', /empty segment/],

@@ -1,7 +1,14 @@
 // How other tools spell the parts of an address. The client libraries ignore what they do not know, and would connect
 // in plain text, as the default user, or to other data.
 
-const PASS_GROUP = 'For Sentinel or Cluster, pass a client';
+import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
+
+/** A setting that was ignored has had no part in where the running instances lock. */
+const moving = (fix: string): string =>
+  `Remove it, which keeps the locks and records where they are. To apply it instead, ${fix}. ` +
+  `An instance with that change does not exclude those without it. ${BEFORE_CHANGING_STORE}`;
+
+const PASS_GROUP = moving('pass a client for Sentinel or Cluster');
 
 /** Patterns for a name in lower case and without separators, each with the fix. */
 const SETTINGS: readonly (readonly [RegExp, string])[] = [
@@ -15,11 +22,11 @@ const SETTINGS: readonly (readonly [RegExp, string])[] = [
     /^(user(name)?|(auth|require)?pass(word)?|pwd|auth|(auth)?token|accesskey|credentials)$/,
     'Write redis://user:password@host, or options.username and options.password',
   ],
-  [/^(db|database)(index|name|number)?$/, 'Write options.db, or a path such as /2 in the URL'],
-  [/^(keyprefix|prefix|namespace)$/, 'For key names, use the prefix option of the store, or a client with keyPrefix'],
+  [/^(db|database)(index|name|number)?$/, moving('write options.db, or a path such as /2 in the URL')],
+  [/^(keyprefix|prefix|namespace)$/, moving('use the prefix option of the store')],
   [
     /^(host(name)?s?|port|addr(ess)?|servers?|endpoint|ur[il]|connection(string)?|redisoptions|(unix)?socket(path)?)$/,
-    'Write the server as url, or as options.host and options.port',
+    moving('write the server as url, or as options.host and options.port'),
   ],
 ];
 
@@ -34,7 +41,7 @@ export function problemOfSpelling(url: string): string | undefined {
   if (/^["'`]/.test(url)) return 'has a quotation mark at its start. Remove the quotation marks from the value';
   const [, scheme] = /^((?:redis|valkey)s?(?:[+-](?:tls|ssl|sentinel|cluster|unix|socket))*):\/\//i.exec(url) ?? [];
   if (scheme === undefined || /^rediss?$/i.test(scheme)) return undefined;
-  if (/sentinel|cluster/i.test(scheme)) return `begins with '${scheme}://'. ${PASS_GROUP}`;
+  if (/sentinel|cluster/i.test(scheme)) return `begins with '${scheme}://'. For Sentinel or Cluster, pass a client`;
   if (/unix|socket/i.test(scheme)) return `begins with '${scheme}://'. Write 'unix://'`;
   return `begins with '${scheme}://'. Write '${/^valkey$/i.test(scheme) ? 'redis' : 'rediss'}://'`;
 }

@@ -108,10 +108,7 @@ const wellFormedUrl: Rule<string> = serverUrl({
       if (fix !== undefined) return `has the query parameter ${name}, which the store does not read. ${fix}`;
     }
     if (!parameters.every(([name, value]) => PARAMETERS.get(name)?.test(value))) {
-      return (
-        'may have only the query parameters db (a number) and family (0, 4 or 6). ' +
-        'For key names, use the prefix option of the store, and for other settings, options'
-      );
+      return 'may have only the query parameters db (a number) and family (0, 4 or 6). For other settings, use options';
     }
     if (new Set(searchParams.keys()).size < parameters.length) return 'repeats a query parameter';
     const databases = [pathname.slice(1), searchParams.get('db')].filter(Boolean).map(Number);

@@ -11,7 +11,6 @@ import {
 import { poolSource, type PoolOwner, type PoolSource } from '../../../sql-access/executor.js';
 import { isSqliteDatabase } from '../../../sql-access/libraries/sqlite.js';
 import { DEFAULT_TABLES, lockTables, type LockTables } from '../../../sql-access/table-names.js';
-import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { show } from '../../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../../common/data-loss.js';
 import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriverName } from './sqlite-driver.js';
@@ -100,7 +99,8 @@ const path: Rule<string> = (value, name, callSite) => {
   if (typeof value === 'string' && URL_LIKE.test(value)) {
     throw optionError(
       callSite,
-      `${name} has a scheme such as "file:", or parameters after a '?'. Pass only the path of the file. ${BEFORE_CHANGING_STORE}`,
+      `${name} has a scheme such as "file:", or parameters after a '?'. Pass only the path of the file. ` +
+        'If processes already use a file with this literal name, first stop them all, and rename it with its -wal and -shm files',
     );
   }
   if (value !== '' && value !== ':memory:') return resolve(plainPath(value, name, callSite));

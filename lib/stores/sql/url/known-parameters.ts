@@ -33,11 +33,11 @@ export function passedParameters(
     if (passed.includes(name) || isTlsKey(key) || isHarmless.test(`${key}=${plainWord(value)}`)) continue;
     const spelling = passed.find((each) => plainWord(each) === key);
     const fix = spelling
-      ? `Write it as ${spelling}`
-      : 'Remove it from the URL that the store gets. If it is for TLS, use sslmode, sslrootcert, sslcert and sslkey. ' +
-        "If it names a server, a database or a user, write that before the '?'";
+      ? `To apply it instead, write it as ${spelling}`
+      : "If it is for TLS, use sslmode, sslrootcert, sslcert and sslkey. To name a server, a database or a user, write that before the '?'";
     throw refuse(
-      `has ${label}, which ${driver} would ignore. ${fix}. Another server, database or schema has other locks and records. ${BEFORE_CHANGING_STORE}`,
+      `has ${label}, which ${driver} would ignore. Remove it from the URL that the store gets, which keeps the locks and records where they are. ` +
+        `${fix}. Another server, database or schema has other locks and records. ${BEFORE_CHANGING_STORE}`,
     );
   }
   return parameters.filter(({ name }) => passed.includes(name));

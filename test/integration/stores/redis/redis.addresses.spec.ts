@@ -102,12 +102,12 @@ const REFUSED: [form: string, address: Address, message: string][] = [
   ['keyPrefix', { url, options: { keyPrefix: 'shop:' } }, 'Pass a client that has it'],
   ['sentinels', { url, options: { name: 'main', sentinels: [{ host, port }] } }, 'Pass a client'],
   ['credentialsProvider', { url, options: { credentialsProvider: {} } }, 'Pass a client'],
-  ['?keyPrefix=', { url: `${url}?keyPrefix=shop:` }, 'use the prefix option'],
+  ['?keyPrefix=', { url: `${url}?keyPrefix=shop:` }, 'Remove it, which keeps'],
   ['?tls=', { url: `${url}?tls=true` }, 'rediss:// for TLS'],
   ['?password=', { url: `redis://${host}?password=${escaped}` }, 'the query parameter password'],
   ['?ssl_cert_reqs=', { url: `${url}?ssl_cert_reqs=required` }, 'the query parameter ssl_cert_reqs'],
   ['?DB=', { url: `${url}?DB=1` }, 'the query parameter DB'],
-  ['?sentinelMasterId=', { url: `${url}?sentinelMasterId=main` }, 'For Sentinel or Cluster, pass a client'],
+  ['?sentinelMasterId=', { url: `${url}?sentinelMasterId=main` }, 'pass a client for Sentinel or Cluster'],
   ['an unknown parameter', { url: `${url}?hunter2=1` }, 'only the query parameters db'],
   ['a fragment', { url: `${url}#hunter2` }, "has a '#'"],
   ['a parameter of a socket', { url: `unix://${path}?password=hunter2` }, 'with no other query parameter'],
@@ -214,6 +214,20 @@ describe.each(LIBRARIES)('if only %s is installed', (library) => {
     await until(() => keepAlivesTo(proxy.port).every((seconds) => seconds <= 10), 5_000);
     expect(keepAlivesTo(proxy.port)).not.toHaveLength(0);
   });
+});
+
+// 0.1.0 ignored these options, so its instances lock at the URL, under the default prefix.
+it.each(['namespace', 'prefix', 'dbIndex', 'hostname', 'rootNodes', 'masterName'])(
+  'the first remedy for options.%s keeps the place of the locks, and the next says that it moves them',
+  (name) => {
+    expect(() => redisStore({ url, options: { [name]: 'shop' } })).toThrow(
+      new RegExp(`options\\.${name}\\. Remove it, which keeps .* does not exclude .*"Changing the store"`),
+    );
+  },
+);
+
+it.each(['ssl', 'auth_pass'])('no remedy for options.%s is to remove it', (name) => {
+  expect(() => redisStore({ url, options: { [name]: 'yes' } })).toThrow(`options.${name}. Write redis`);
 });
 
 // No client has been loaded when these are refused.

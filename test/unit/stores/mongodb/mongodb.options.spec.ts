@@ -33,7 +33,10 @@ it.each<[object, string]>([
   [{ url: 'mongodb://app:hunter2@a,b:99999/shop' }, 'url has a port above'],
   [{ url: 'mongodb://app:x@hunter2@db/shop' }, "url has a second '@'"],
   [{ url: 'mongodb://a,/shop' }, 'url has no host'],
-  [{ url: `${url}?DBNAME=other` }, 'the parameter dbName of url has no effect'],
+  [
+    { url: `${url}?DBNAME=other` },
+    'the parameter dbName of url has no effect. Remove it, which keeps the locks and records where they are.',
+  ],
   [{ url: `${url}?tlsCAFile=/ca.pem` }, 'tlsCAFile is set, but the driver would connect in plain text'],
   [{ url, options: { tlsCertificateKeyFile: '/app.pem' } }, 'tlsCertificateKeyFile is set'],
   [{ url: `${url}?w=1#x&tls=true` }, "url has a '#'"],

@@ -75,7 +75,10 @@ describe('a PostgreSQL URL', () => {
     ['dbname=other', /the parameter dbname, which pg would ignore.*before the '\?'.*Changing the store/],
     ['hostaddr=10.0.0.1', /parameter hostaddr/],
     ['socket=/run/pg', /parameter socket/],
-    ['HOST=other', /parameter HOST, .* Write it as host\./],
+    [
+      'HOST=other',
+      /parameter HOST, which pg would ignore\. Remove it .* which keeps .* write it as host\. Another server/,
+    ],
     ['target_session_attrs=standby', /parameter target_session_attrs/],
     ['gssencmode=require', /parameter gssencmode/],
     ['sslmode=disable&channel_binding=require', /TLS off with sslmode, and asks for it with channel_binding/],

@@ -35,7 +35,7 @@ describe('the options of sqliteStore()', () => {
     ['no filename', {}, /neither database nor filename is given. Give one/],
     ['an in-memory database', { filename: ':memory:' }, /no other process can see.*memoryStore/],
     ['a temporary database', { filename: '' }, /no other process can see.*memoryStore/],
-    ['a URI', { filename: 'file:locks.db?mode=memory' }, /has a scheme such as "file:"/],
+    ['a URI', { filename: 'file:locks.db?mode=memory' }, /has a scheme such as "file:".* stop them all, and rename/],
     ['the URL of an ORM', { filename: 'sqlite:///data/locks.db' }, /has a scheme/],
     ['the URL of a server', { filename: 'libsql://db.example.com' }, /has a scheme/],
     ["Prisma's parameters", { filename: './dev.db?connection_limit=1' }, /or parameters after a '\?'/],
