@@ -3,6 +3,7 @@ import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { refuseForeignPlaceholders, type KeyContext } from './foreign-placeholders.js';
 import { checkCount, checkKeys, keyBuilder, refuseEmptySegment } from './lock-key.js';
+import { isMisspelt, misspeltError } from './numeric-text.js';
 import {
   declaredParameters,
   parameterPaths,
@@ -36,6 +37,8 @@ export interface MethodInfo {
   readonly named: ReadonlyMap<string, number>;
   /** The number of parameters in the source, if the compiler has recorded it. */
   readonly arity?: number | undefined;
+  /** Returns the type that the compiler has recorded for a parameter, or for a property of it: `['0', 'id']`. */
+  readonly typeAt?: ((path: readonly string[]) => unknown) | undefined;
   /** The location of the method, for error messages. */
   readonly callSite: string;
   /** What else a key function needs in order to replace the template, for error messages. */
@@ -49,7 +52,17 @@ export interface MethodInfo {
  */
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   if (typeof source === 'function') {
-    return ({ self, args }) => checkKeys(source.apply(self, args as never[]), info.callSite);
+    const types = Array.from({ length: info.arity ?? 0 }, (_, position) => info.typeAt?.([String(position)]));
+    return ({ self, args }) => {
+      const keys = checkKeys(source.apply(self, args as never[]), info.callSite);
+      // Only its result shows which arguments a function has used as they are.
+      for (const [position, type] of types.entries()) {
+        const value = args[position];
+        if (isMisspelt(value, type) && keys.some((key) => key.includes(value)))
+          throw misspeltError(`parameter ${position}`, value, info.callSite);
+      }
+      return keys;
+    };
   }
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   checkCount(templates, info.callSite);
@@ -95,7 +108,7 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: Param
   refuseEmptySegment(literals, info.callSite);
   const parts = placeholders.map((placeholder) => ({
     name: `<${placeholder.text}>`,
-    read: reader(placeholder, info, parameters),
+    read: withTypeCheck(reader(placeholder, info, parameters), placeholder, info),
     next: placeholder.next,
   }));
   return keyBuilder(start, parts, info.callSite);
@@ -136,6 +149,21 @@ function parameterCount({ method, arity }: MethodInfo): number {
 /** Minifiers assign one-letter names, so such a name in the compiled source may belong to a different parameter. */
 function isOneLetter(name: string): boolean {
   return /^.$/u.test(name);
+}
+
+function withTypeCheck(
+  read: (call: Call) => unknown,
+  { text, root, path }: Placeholder,
+  info: MethodInfo,
+): typeof read {
+  const start = /^\d+$/.test(root) ? root : (info.named.get(root) ?? parameterPaths(info.method).get(root));
+  const type = start === undefined ? undefined : info.typeAt?.([...String(start).split('.'), ...path]);
+  if (type !== Number && type !== BigInt) return read;
+  return (call) => {
+    const value = read(call);
+    if (isMisspelt(value, type)) throw misspeltError(`<${text}>`, value, info.callSite);
+    return value;
+  };
 }
 
 function reader(placeholder: Placeholder, info: MethodInfo, parameters: Parameters): (call: Call) => unknown {

@@ -9,5 +9,12 @@ export function methodInfo(
   callSite: string,
 ): MethodInfo {
   const types = Reflect.getOwnMetadata('design:paramtypes', target, name) as readonly unknown[] | undefined;
-  return { method, named: namedParameters(target, name), arity: types?.length, callSite };
+  const typeAt = ([position, ...path]: readonly string[]) => path.reduce(typeOfProperty, types?.[Number(position)]);
+  return { method, named: namedParameters(target, name), arity: types?.length, typeAt, callSite };
+}
+
+/** The compiler records the type of a property that has a decorator, as those of a validated class do. */
+function typeOfProperty(type: unknown, property: string): unknown {
+  const { prototype } = Object(type) as { readonly prototype?: object };
+  return prototype && Reflect.getMetadata('design:type', prototype, property);
 }
