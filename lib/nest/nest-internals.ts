@@ -220,6 +220,11 @@ export function messageParameters(type: object, method: string | symbol, transpo
     : new Map([[DEFAULT_PAYLOAD_POSITION[transport], MESSAGE_PATHS[3]]]);
 }
 
+/** Returns the position of the parameter with `@Req()` or `@ConnectedSocket()`. */
+export function requestPosition(type: object, method: string | symbol): number | undefined {
+  return parameterDecorators(type, method).find((parameter) => parameter.type === '0')?.index;
+}
+
 /** Whether a handler has a parameter decorator from `createParamDecorator()`, whose type is not a number. */
 export function hasCustomParameter(type: object, method: string | symbol): boolean {
   return parameterDecorators(type, method).some((parameter) => !/^\d+$/.test(parameter.type));

@@ -39,6 +39,8 @@ export interface MethodInfo {
   readonly arity?: number | undefined;
   /** Returns the type that the compiler has recorded for a parameter, or for a property of it: `['0', 'id']`. */
   readonly typeAt?: ((path: readonly string[]) => unknown) | undefined;
+  /** The position of the parameter that is declared to receive the request. */
+  readonly requestAt?: number | undefined;
   /** The location of the method, for error messages. */
   readonly callSite: string;
   /** What else a key function needs in order to replace the template, for error messages. */
@@ -117,7 +119,7 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: Param
 function contextOf(template: string, info: MethodInfo, parameters: Parameters): KeyContext {
   const { callSite, named } = info;
   const count = parameterCount(info);
-  const names = [...new Set([...named.keys(), ...[...parameters.keys()].filter((name) => !isOneLetter(name))])];
+  const names = [...new Set([...named.keys(), ...usableNames(info, parameters)])];
   const advise = (path: string): string => {
     if (/^(this|ctx)\./.test(path)) return `Write <${path}> for its value.`;
     if (count === 0) return `For a property of the instance, write <this.${path || 'property'}>.`;
@@ -146,9 +148,15 @@ function parameterCount({ method, arity }: MethodInfo): number {
   return Math.max(names.length, method.length, isComplete ? 0 : 1);
 }
 
-/** Minifiers assign one-letter names, so such a name in the compiled source may belong to a different parameter. */
-function isOneLetter(name: string): boolean {
-  return /^.$/u.test(name);
+/** Whether a name may be a minifier's, and so belong to another parameter. It leaves no parameter a longer one. */
+function mayBeMinified(name: string, method: AnyFunction): boolean {
+  if (!/^.$/u.test(name)) return false;
+  const { names, isComplete } = declaredParameters(method);
+  return !isComplete || names.flat().every(({ length }) => length <= 2);
+}
+
+function usableNames({ method }: MethodInfo, parameters: Parameters): string[] {
+  return [...parameters.keys()].filter((name) => !mayBeMinified(name, method));
 }
 
 function withTypeCheck(
@@ -174,9 +182,14 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: Paramete
   if (root === 'this' && path.length > 0) return ({ self }) => follow(self);
   const read = parameters.get(root);
   if (read === undefined && root === 'ctx' && path.length > 0) {
-    refuseHiddenContext(placeholder, info);
-    return ({ request, isUnlocked }) => {
+    const hidden = hiddenParameters(info);
+    const ambiguous = hidden.find((position) => position !== info.requestAt);
+    if (ambiguous !== undefined) throw hiddenContextError(placeholder, ambiguous, info);
+    return ({ args, request, isUnlocked }) => {
       const current = request();
+      // GraphQL gives `@Parent()` the metadata of `@Req()`.
+      for (const position of current ? hidden : [])
+        if (args[position] !== current) throw hiddenContextError(placeholder, position, info);
       if (isUnlocked?.()) return follow(current) ?? placeholder.text;
       return follow(current ?? refuseMissingRequest(placeholder, info));
     };
@@ -185,21 +198,25 @@ function reader(placeholder: Placeholder, info: MethodInfo, parameters: Paramete
   return ({ args }) => follow(parameter(args));
 }
 
-/**
- * Rejects `<ctx.…>` if a parameter whose name was lost may be called `ctx`. Reading the request instead would give one
- * argument two keys.
- */
-function refuseHiddenContext({ text }: Placeholder, info: MethodInfo): void {
-  const { method, named, callSite } = info;
+/** Returns the positions of the objects whose names were lost, and may have been `ctx`. */
+function hiddenParameters(info: MethodInfo): number[] {
+  const { method, named, typeAt } = info;
   const { names } = declaredParameters(method);
   const marked = new Set(named.values());
-  const count = parameterCount(info);
-  const isRenamed = (name: string): boolean => isOneLetter(name) || /^ctx\$?\d+$/.test(name);
-  const hidden = Array.from({ length: count }, (_, position) => position).find(
-    (position) => !marked.has(position) && (names[position]?.some(isRenamed) ?? true),
+  const isRenamed = (name: string): boolean => mayBeMinified(name, method) || /^ctx\$?\d+$/.test(name);
+  return Array.from({ length: parameterCount(info) }, (_, position) => position).filter(
+    (position) =>
+      !marked.has(position) &&
+      !PRIMITIVES.includes(typeAt?.([String(position)])) &&
+      (names[position]?.some(isRenamed) ?? true),
   );
-  if (hidden === undefined) return;
-  throw new LockKeyError(
+}
+
+const PRIMITIVES: readonly unknown[] = [String, Number, Boolean, BigInt];
+
+/** Reading the request instead of such a parameter would give one argument two keys. */
+function hiddenContextError({ text }: Placeholder, hidden: number, { callSite }: MethodInfo): LockKeyError {
+  return new LockKeyError(
     `${callSite}: <${text}> could be the request or parameter ${hidden}, whose name another decorator or a bundler may have changed. ` +
       "If a parameter is meant, mark it with @LockKey('ctx'). If the request is meant, give every parameter another name with @LockKey().",
   );
@@ -217,11 +234,14 @@ function refuseMissingRequest({ text }: Placeholder, { callSite }: MethodInfo): 
 function requireReadable(
   read: ReadArgument | 'computed' | undefined,
   placeholder: Placeholder,
-  { method, callSite }: MethodInfo,
+  info: MethodInfo,
   parameters: Parameters,
 ): ReadArgument {
-  const { text, root } = placeholder;
-  if (typeof read === 'function' && !isOneLetter(root)) return read;
+  const [{ text, root }, { method, callSite }] = [placeholder, info];
+  const usable = usableNames(info, parameters);
+  // The only parameter of a method cannot have taken the name of another.
+  const isOnly = parameters.size === 1 && declaredParameters(method).isComplete;
+  if (typeof read === 'function' && (isOnly || usable.includes(root))) return read;
   if (read === 'computed') {
     throw new LockKeyError(
       `${callSite}: <${text}> cannot be read from the arguments, because its value is computed when the method runs. ` +
@@ -234,7 +254,6 @@ function requireReadable(
       `${callSite}: <${text}> is a one-letter name, which a minifier may assign to a different parameter. ${fixes}`,
     );
   }
-  const usable = [...parameters.keys()].filter((name) => !isOneLetter(name));
   const names = usable.map((name) => `<${name}>`).join(', ');
   throw new LockKeyError(
     `${callSite}: the method has no parameter "${root}" for <${text}>` +

@@ -1,4 +1,5 @@
 import type { MethodInfo } from '../../core/keys/index.js';
+import { requestPosition } from '../nest-internals.js';
 import { namedParameters } from './lock-key.decorator.js';
 
 /** Collects what is known about the parameters of a decorated method. */
@@ -10,7 +11,14 @@ export function methodInfo(
 ): MethodInfo {
   const types = Reflect.getOwnMetadata('design:paramtypes', target, name) as readonly unknown[] | undefined;
   const typeAt = ([position, ...path]: readonly string[]) => path.reduce(typeOfProperty, types?.[Number(position)]);
-  return { method, named: namedParameters(target, name), arity: types?.length, typeAt, callSite };
+  return {
+    method,
+    named: namedParameters(target, name),
+    arity: types?.length,
+    typeAt,
+    requestAt: requestPosition(target.constructor, name),
+    callSite,
+  };
 }
 
 /** The compiler records the type of a property that has a decorator, as those of a validated class do. */

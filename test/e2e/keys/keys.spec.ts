@@ -147,12 +147,15 @@ describe('a minified method', () => {
     expect(message).not.toContain('@LockKey');
   });
 
-  it('is advised @LockKey() for a whole parameter, and neither a position nor a one-letter name', () => {
-    const source = 'class Orders { async pay(user, dto) {} }';
-    const decorate = () => decorateCompiled(source, DistributedLock('account:<dto.accountId>'), { minify: true });
-    expect(decorate).toThrow("Mark the parameter with @LockKey('dto').");
-    expect(decorate).not.toThrow(/<(\d|[a-z]>)/);
-  });
+  it.each(['user, dto', 'dto'])(
+    'with (%s) is advised @LockKey(), and neither a position nor one letter',
+    (parameters) => {
+      const source = `class Orders { async pay(${parameters}) {} }`;
+      const decorate = () => decorateCompiled(source, DistributedLock('account:<dto.accountId>'), { minify: true });
+      expect(decorate).toThrow("Mark the parameter with @LockKey('dto').");
+      expect(decorate).not.toThrow(/<(\d|[a-z]>)/);
+    },
+  );
 
   // The placeholder can mean a parameter that has lost its name. The position of another property would be a guess.
   it.each([
