@@ -69,7 +69,7 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   checkCount(templates, info.callSite);
   const parameters = parametersOf(info.method, info.callSite);
-  const resolvers = templates.map((template) => templateResolver(template, info, parameters));
+  const resolvers = templates.map((template) => templateResolver(template, info, parameters, templates.length > 1));
   const [only] = resolvers;
   if (only !== undefined && resolvers.length === 1) return (call) => [only(call)];
   return (call) => resolvers.map((resolve) => resolve(call));
@@ -98,13 +98,18 @@ export function unreadParameters(template: string, info: MethodInfo): string[] {
     .map((position) => names[position]?.join(', ') || `<${position}>`);
 }
 
-function templateResolver(template: unknown, info: MethodInfo, parameters: Parameters): (call: Call) => string {
+function templateResolver(
+  template: unknown,
+  info: MethodInfo,
+  parameters: Parameters,
+  isInList: boolean,
+): (call: Call) => string {
   if (typeof template !== 'string') {
     throw new LockKeyError(
       `${info.callSite}: the key is ${show(template)}, but must be a template, a list of them, or a function.`,
     );
   }
-  refuseForeignPlaceholders(template, contextOf(template, info, parameters));
+  refuseForeignPlaceholders(template, contextOf(template, info, parameters, isInList));
   const { start, placeholders } = parseTemplate(template, info.callSite);
   const literals = [start, ...placeholders.map(({ next }) => next)];
   refuseEmptySegment(literals, info.callSite);
@@ -116,7 +121,7 @@ function templateResolver(template: unknown, info: MethodInfo, parameters: Param
   return keyBuilder(start, parts, info.callSite);
 }
 
-function contextOf(template: string, info: MethodInfo, parameters: Parameters): KeyContext {
+function contextOf(template: string, info: MethodInfo, parameters: Parameters, isInList: boolean): KeyContext {
   const { callSite, named } = info;
   const count = parameterCount(info);
   const names = [...new Set([...named.keys(), ...usableNames(info, parameters)])];
@@ -129,9 +134,10 @@ function contextOf(template: string, info: MethodInfo, parameters: Parameters): 
       `Write ${written(`.${path || 'id'}`).join(' or ')} for a property, or ${written('').join(' or ')} for the parameter itself.`
     );
   };
-  const keyFunction = template.includes('<')
-    ? 'a function that builds the same text with lockKey'
-    : `a function, which keeps the key: () => ${showKey(template)}`;
+  const keyFunction =
+    template.includes('<') || isInList
+      ? `a function that builds the same ${isInList ? 'list of keys' : 'text'} with lockKey`
+      : `a function, which keeps the key: () => ${showKey(template)}`;
   return {
     names: [...names, ...Array.from({ length: count }, (_, position) => String(position))],
     allowsTag: () => count === 0,

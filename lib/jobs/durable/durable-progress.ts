@@ -2,6 +2,7 @@ import type { Backend } from '../../core/engine/backend/backend.js';
 import type { LockEvents } from '../../core/engine/reporting/lock-events.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
+import { section } from '../../utils/pages.js';
 import type { HeadStart } from '../claims/head-start.js';
 import { subjectOf, type JobContext, type ScheduledRun } from '../claims/job-run.js';
 import type { DurableJob } from '../claims/job-settings.js';
@@ -90,7 +91,8 @@ export class DurableProgress<T> {
     throw optionError(
       name,
       `the job "${key}" has already run its tick of ${new Date(tick).toISOString()}, and runs no earlier one. ` +
-        'Correct the clocks of all instances. If that time is still too far ahead, give the job a new key. In a test, fire ticks in order, or reset the store',
+        'Correct the clocks of all instances. If that time is still too far ahead, give the job a new key, which starts without its progress and its failed ticks: ' +
+        `see ${section('Changing a key', 'guides/changing-a-running-system.md')}. In a test, fire ticks in order, or reset the store`,
     );
   }
 

@@ -545,3 +545,10 @@ describe('lockKey', () => {
     expect(() => lockKey`${'1'}${'2'}`).toThrow(/have no separator/);
   });
 });
+
+it('advises a function that keeps all keys of a list, if one has the placeholder of another tool', () => {
+  const pay = async (orderId: string) => orderId;
+  expect(() => keysOf(['order:{orderId}', 'ledger'], pay, ['7'])).toThrow(
+    'pass a function that builds the same list of keys with lockKey',
+  );
+});
