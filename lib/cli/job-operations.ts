@@ -1,7 +1,6 @@
 // The commands `failures`, `rerun`, `pause` and `resume`.
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
 import type { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 import { tickIn } from './arguments.js';
 import { aligned, json, print, storeLine } from './terminal.js';
 
@@ -14,7 +13,7 @@ export async function operateJob(
   options: { readonly limit: number; readonly json: boolean; readonly tick?: string | undefined },
 ): Promise<number> {
   const find = () => OperatedJob.find(runtime, key, undefined, command);
-  const name = `"${printable(key)}"`;
+  const name = `"${key}"`;
   if (command === 'pause') {
     await (await find()).pause();
     return print(`${name} is paused until you run resume. A run that has started goes on.`);
@@ -36,8 +35,8 @@ export async function operateJob(
   if (key === '' && jobs.length === limit) console.error(`Only ${limit} jobs were read. Raise --limit, or pass a key.`);
   const rows = jobs.flatMap(rowsOf);
   if (options.json) return print(json(rows));
-  if (rows.length === 0) return print(`No tick has failed.\n${storeLine(runtime.backend(undefined, command).store)}`);
-  const cells = rows.map((row) => Object.values(row).map((value) => printable(value ?? '-')));
+  if (rows.length === 0) return print(['No tick has failed.', storeLine(runtime.backend(undefined, command).store)]);
+  const cells = rows.map((row) => Object.values(row).map((value) => String(value ?? '-')));
   return print(aligned([['JOB', 'TICK', 'REASON', 'ATTEMPTS', 'INSTANCE', 'RERUN', 'ERROR'], ...cells]));
 }
 

@@ -5,7 +5,6 @@ import { controlOf, isControlKey } from '../jobs/durable/control.js';
 import { isCursorKey } from '../jobs/durable/cursor.js';
 import { progressOf, type JobProgress } from '../jobs/durable/job-inspection.js';
 import type { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 import { aligned, json, nothingFound, print } from './terminal.js';
 
 const MAX_CLAIMS = 100_000;
@@ -82,7 +81,7 @@ function cellsOf({
   backlogSince,
   backlogExpired,
 }: JobRow): string[] {
-  const cells = [printable(job), lastTick ?? '-', printable(instance ?? '-')];
+  const cells = [job, lastTick ?? '-', instance ?? '-'];
   if (state === undefined) return cells;
   const outcome = (pausedAt ? 'paused, ' : '') + (attempt ? `${state} (attempt ${attempt})` : state);
   const backlog = backlogSince ? `since ${backlogSince}${backlogExpired ? ' (older than catchUp)' : ''}` : 'none';

@@ -20,7 +20,6 @@ import {
 import { ownersOf } from '../core/runtime/inspection.js';
 import { createLockService } from '../lock-standalone.js';
 import type { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 import { explainOpenError } from './error-messages.js';
 import { operateJob, type JobOperation } from './job-operations.js';
@@ -104,7 +103,7 @@ function hintFor(key: string): string {
   return escaped === key || withoutSecrets(key) !== key ? '' : ` A decorator may have written it as "${escaped}".`;
 }
 
-function tableOf(keys: readonly ListedKey[]): string {
+function tableOf(keys: readonly ListedKey[]): string[] {
   return aligned([['KEY', 'HOLDER', 'AGE', 'REMAINING', 'TOKEN', 'WAITERS', 'MODE'], ...keys.flatMap(linesOf)]);
 }
 
@@ -122,7 +121,7 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
       holders.length > 1
         ? `All ${holders.length} holders lose the lock. Any that is still working runs alongside the next holders.`
         : 'If that process is still working, it continues without the lock, alongside the next holder.';
-    print(printable(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`));
+    print(`"${found.key}" is held by ${holders.join(', ')}. ${risk}`);
     if (canonicalKey((await prompt('Type the key to release it: ')) ?? '') !== found.key)
       return print('Nothing was released.', 1);
     const now = await inspect(locks, found.key);
@@ -140,8 +139,8 @@ function linesOf(found: ListedKey): string[][] {
   const { kind } = modeOf(limit);
   const mode = kind === 'permits' ? `${limit} permits` : kind;
   return holdersOf(found).map(({ label, owner, age, remaining, fence }) => [
-    printable(key),
-    printable(label ?? owner ?? '-'),
+    key,
+    label ?? owner ?? '-',
     seconds(age),
     seconds(remaining),
     fence === undefined ? '-' : String(fencingToken(fence, 0)),

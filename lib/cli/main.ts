@@ -2,6 +2,7 @@
 import { createRequire } from 'node:module';
 import { LockKeyError, LockOptionsError } from '../core/errors/index.js';
 import { schemaStatements } from '../sql-access/tables/schema.js';
+import { printable } from '../utils/printable.js';
 import { commandIn, limitIn, optionsIn, parseArguments, USAGE, UsageError } from './arguments.js';
 import { describeError, withoutArgumentSecrets } from './error-messages.js';
 import { lockCommand } from './lock-commands.js';
@@ -13,7 +14,7 @@ import { print } from './terminal.js';
 async function main(args: string[]): Promise<number> {
   const parsed = parseArguments(args);
   const { values } = parsed;
-  if (values.help) return print(USAGE);
+  if (values.help) return print(USAGE.split('\n'));
   if (values.version) return print(packageVersion());
   const { command, key } = commandIn(parsed);
   if (command === 'schema') {
@@ -40,15 +41,22 @@ function printSchema(name: string, options: object): number {
   }
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const statements = schemaStatements(dialect, given, `schema ${name}`);
-  return print(statements.map((text) => `${text};`).join('\n\n'));
+  return print(
+    statements
+      .map((text) => `${text};`)
+      .join('\n\n')
+      .split('\n'),
+  );
 }
 
 main(process.argv.slice(2)).then(
   (status) => (process.exitCode = status),
   (error: unknown) => {
     const { code } = error as NodeJS.ErrnoException;
-    const message = withoutArgumentSecrets(describeError(error), process.argv.slice(2));
     const usage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
+    const text = withoutArgumentSecrets(describeError(error), process.argv.slice(2));
+    // The messages of parseArgs() have several lines.
+    const message = printable(usage ? text.replaceAll('\n', ' ') : text);
     console.error(usage ? `${message}\n\n${USAGE}` : message);
     process.exitCode = usage || error instanceof LockOptionsError || error instanceof LockKeyError ? 2 : 1;
   },

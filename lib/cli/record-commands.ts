@@ -8,7 +8,6 @@ import { recordKeyOf } from '../idempotency/identity/record-key.js';
 import type { Selection } from '../idempotency/records/record-candidates.js';
 import { RecordCodec } from '../idempotency/records/record-codec.js';
 import { RecordLookup, type IdempotencyRecord } from '../idempotency/records/record-lookup.js';
-import { printable } from '../utils/printable.js';
 import { explainOpenError } from './error-messages.js';
 import { aligned, json, print, prompt, quoted, refusePattern, storeLine } from './terminal.js';
 
@@ -38,7 +37,7 @@ export async function recordCommand(
     const { record } = found;
     if (command === 'record') return print(options.json ? json(record) : describe(record));
     if (!options.yes && record.state === 'completed') {
-      print(`${describe(record)}\nThe next call with this key will run again, and repeat its effects.`);
+      print([...describe(record), 'The next call with this key will run again, and repeat its effects.']);
       if ((await prompt('Type the key to forget its record: ')) !== key) return print('Nothing was forgotten.', 1);
       if (!isDeepStrictEqual(await lookup.find(key, options), found))
         return print(`The record of "${key}" has changed. Nothing was forgotten.`, 1);
@@ -54,17 +53,18 @@ export async function recordCommand(
   }
 }
 
-function nothingFound(store: RecordStore, key: string): string {
-  return (
-    `No record of ${quoted(key)} was found.\n${storeLine(store)}\n` +
-    "If the method has a name, or a template such as 'order-<id>', pass it: --operation 'order-*'.\n" +
-    "For the value of a header, pass its route and scope: --operation 'POST /orders' --scope user-1."
-  );
+function nothingFound(store: RecordStore, key: string): string[] {
+  return [
+    `No record of ${quoted(key)} was found.`,
+    storeLine(store),
+    "If the method has a name, or a template such as 'order-<id>', pass it: --operation 'order-*'.",
+    "For the value of a header, pass its route and scope: --operation 'POST /orders' --scope user-1.",
+  ];
 }
 
-function describe({ key, operation, state, outcome }: IdempotencyRecord): string {
+function describe({ key, operation, state, outcome }: IdempotencyRecord): string[] {
   const rows: [string, string][] = [['Key', key], ['Operation', operation], ['State', state], ...rowsOf(outcome)];
-  return aligned(rows.map(([name, value]) => [`${name}:`, printable(value)]));
+  return aligned(rows.map(([name, value]) => [`${name}:`, value]));
 }
 
 function rowsOf(outcome: IdempotencyRecord['outcome']): [string, string][] {

@@ -9,24 +9,30 @@ import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 
-export function print(text: string, status = 0): number {
-  console.log(text.split('\n').map(printable).join('\n'));
+/** Prints one line or several. A line break inside one is escaped, because it comes from a key or another input. */
+export function print(lines: string | readonly string[], status = 0): number {
+  console.log([lines].flat().map(printable).join('\n'));
   return status;
 }
 
-export function aligned(rows: readonly (readonly string[])[]): string {
+export function aligned(table: readonly (readonly string[])[]): string[] {
+  const rows = table.map((row) => row.map(printable));
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
-  const padded = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
-  return padded.map((line) => line.trimEnd()).join('\n');
+  return rows.map((row) =>
+    row
+      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
 }
 
 /** Serializes tokens as strings, because JSON numbers cannot represent them exactly, and maps and sets as arrays. */
-export function json(value: object): string {
+export function json(value: object): string[] {
   const convert = (_: string, each: unknown): unknown => {
     if (each instanceof Map || each instanceof Set) return [...each];
     return typeof each === 'bigint' ? String(each) : each;
   };
-  return JSON.stringify(value, convert, 2);
+  return JSON.stringify(value, convert, 2).split('\n');
 }
 
 /** Reads a line from stdin. Returns `undefined` if stdin closes first. */
@@ -44,9 +50,9 @@ export function storeLine(store: LockStore | RecordStore): string {
   return `The store is: ${describeStore(store)}. Compare that with the application's start-up log.`;
 }
 
-export function nothingFound({ runtime }: LockService, result: string): string {
+export function nothingFound({ runtime }: LockService, result: string): string[] {
   const { store } = runtime.backend(undefined, 'the command');
-  return `${result}\n${storeLine(store)}\nThis command reads only locks. For an idempotency record, use: record KEY.`;
+  return [result, storeLine(store), 'This command reads only locks. For an idempotency record, use: record KEY.'];
 }
 
 /** Quotes an argument, which may be an address that lacks its `--url`. */

@@ -189,6 +189,31 @@ describe('the command line', () => {
     );
   });
 
+  it('prints no line that a line break in a key has forged', async () => {
+    const key = 'a\nFORGED';
+    await take(key, 'shop\nFORGED');
+    const records = sqliteRecords({ filename: backend.filename, table: 'forged' });
+    await records.open().then(() => records.close());
+    const inRecords = ['--options', '{"table":"forged"}'];
+    const commands = [
+      ['inspect'],
+      ['release'],
+      ['release', '--yes'],
+      ['release'],
+      ['inspect'],
+      ['list'],
+      ['record', ...inRecords],
+      ['forget', ...inRecords],
+      ['pause'],
+      ['jobs'],
+    ];
+    for (const [command, ...flags] of commands) {
+      const { out, err } = await run([command!, key, ...flags, '--url', url]);
+      expect([command, out + err]).toEqual([command, expect.not.stringMatching(/^FORGED/m)]);
+      expect(out + err).toContain(command === 'list' ? 'No key is held' : 'FORGED');
+    }
+  });
+
   it.each(['inspect', 'release'])(
     'refuses to %s a key that is too long, instead of calling it free',
     async (command) => {
