@@ -21,7 +21,10 @@ const PEERS = {
 /** The folders of the stores. The other files of `redis`, `sql` and `coordination` are shared within that family. */
 const STORES = STORE_ENTRY_POINTS.map(({ source }) => relative('lib', dirname(source)));
 
-const FOUNDATION = ['utils', 'core/(contract|deadline|errors|fingerprint|keys|options|load-package|result-codec)'];
+const FOUNDATION = [
+  'utils',
+  'core/(contract|deadline|errors|escaping-logger|fingerprint|keys|options|load-package|result-codec)',
+];
 
 /** The folders of the engine. Each may import only those before it, and none the files that assemble them. */
 const ENGINE = ['reporting', 'backend', 'calls', 'holding', 'waiting', 'transactions'].map(
@@ -136,7 +139,7 @@ export default {
           'integrations/opentelemetry',
         ),
         // Expected errors are HttpExceptions, and the transaction features have no module that could log for them.
-        pathNot: [lib('core/errors'), '^lib/transaction/(once-result|transaction-errors)'],
+        pathNot: lib('core/errors', 'core/escaping-logger'),
       },
       to: { path: packages('@nestjs') },
     },

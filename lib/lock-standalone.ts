@@ -1,4 +1,5 @@
-import { Logger, type LoggerService } from '@nestjs/common';
+import type { LoggerService } from '@nestjs/common';
+import { escapingLogger } from './core/escaping-logger.js';
 import { requireOptions, rules } from './core/options/index.js';
 import type { LockRuntime } from './core/runtime/lock-runtime.js';
 import { resolveModuleOptions, type LockModuleOptions } from './lock-module-options.js';
@@ -40,8 +41,9 @@ export interface StandaloneLockService extends LockService, AsyncDisposable {
  */
 export async function createLockService(options: StandaloneLockOptions): Promise<StandaloneLockService> {
   requireOptions(options, CALL_SITE, '{ store: redisStore({ … }) }');
-  const { logger: given = new Logger('LockService'), ...moduleOptions } = options;
-  const logger = given !== false && loggerRule(given, 'logger', CALL_SITE);
+  const { logger: given, ...moduleOptions } = options;
+  const logger =
+    given !== false && escapingLogger(given === undefined ? 'LockService' : loggerRule(given, 'logger', CALL_SITE));
   const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
   const runtime = await startRuntime(resolved, logger);
   const shutdown = new Shutdown(logger);

@@ -6,7 +6,6 @@ import { JobRunner } from './jobs/job-runner.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
 import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting.js';
 import type { ShutdownParticipant } from './nest/shutdown.js';
-import { printable } from './utils/printable.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
 export async function startRuntime(
@@ -46,9 +45,8 @@ export function participantOf(
     begin: () => engine.shutdown.begin(shutdownTimeout),
     close() {
       for (const key of JobRunner.of(runtime).takeUnfinished()) {
-        const job = printable(key);
         if (logger)
-          logger.warn(`The shutdown did not wait for the end of the job "${job}". Raise shutdownTimeout of ${module}.`);
+          logger.warn(`The shutdown did not wait for the end of the job "${key}". Raise shutdownTimeout of ${module}.`);
       }
       return engine.close(0);
     },

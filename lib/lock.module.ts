@@ -1,6 +1,7 @@
-import { ConfigurableModuleBuilder, Logger, Module, type DynamicModule, type Provider } from '@nestjs/common';
+import { ConfigurableModuleBuilder, Module, type DynamicModule, type Provider } from '@nestjs/common';
 import { APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import type { AnyNamedStore } from './core/engine/backend/named-store.js';
+import { escapingLogger } from './core/escaping-logger.js';
 import { requireOptions, rules } from './core/options/index.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { JobRunner } from './jobs/job-runner.js';
@@ -25,7 +26,7 @@ import { forwardService, provideRef, requireOptionsSource, requireSingletonOptio
 import { LockRuntimeRef } from './nest/runtime-ref.js';
 import { LockTransactionsModule } from './nest/transactions/transactions.module.js';
 
-const logger = new Logger('LockModule');
+const logger = escapingLogger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
 const CONFIGURED_SERVICE = 'LockService of LockModule.forRoot()';
 

@@ -1,7 +1,7 @@
-import { Inject, Injectable, Logger } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { escapingLogger } from '../core/escaping-logger.js';
 import { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 
 export const JOB_ACTIONS = ['pause', 'resume', 'rerun'] as const;
 
@@ -19,7 +19,7 @@ export type JobOutcome = 'done' | 'missing' | 'unknown';
 /** Pauses, resumes and reruns jobs for an operator. */
 @Injectable()
 export class JobRequests {
-  private readonly logger = new Logger('LockInspector');
+  private readonly logger = escapingLogger('LockInspector');
 
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
@@ -28,7 +28,7 @@ export class JobRequests {
     const what = action === 'rerun' ? `the tick ${new Date(tick).toJSON()} of the job` : 'the job';
     // Logged first, because the request may succeed although its reply is lost.
     const line = `${by} asks to ${action} ${what} ${JSON.stringify(key)} (store "${store}") at ${new Date().toISOString()}.`;
-    this.logger.warn(printable(line));
+    this.logger.warn(line);
     try {
       await (action === 'rerun'
         ? this.locks.rerunJob(key, tick, { store })

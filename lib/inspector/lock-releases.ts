@@ -1,11 +1,11 @@
-import { Inject, Injectable, Logger } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { holdersOf, type StoreHolder } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
+import { escapingLogger } from '../core/escaping-logger.js';
 import { canonicalKey, CLAIM_PREFIX, MAX_KEY_LENGTH, unescaped, withoutNamespace } from '../core/keys/index.js';
 import { toHolder } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
-import { printable } from '../utils/printable.js';
 import { acquisitionOf } from './inspector-state.js';
 
 /** An operator's request to release a lock: the key as typed, and the acquisitions of the row that was selected. */
@@ -40,7 +40,7 @@ interface Selected {
 /** Evicts the holders that an operator has selected, and no others. */
 @Injectable()
 export class LockReleases {
-  private readonly logger = new Logger('LockInspector');
+  private readonly logger = escapingLogger('LockInspector');
 
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
@@ -56,9 +56,7 @@ export class LockReleases {
       .map(({ holder = 'unknown', fencingToken = 'none' }) => `holder ${holder}, token ${fencingToken}`);
     // Logged first, because the release may succeed although its reply is lost.
     this.logger.warn(
-      printable(
-        `${by} releases ${JSON.stringify(key)} (store "${backend.name}", ${holders.join('; ')}) at ${new Date().toISOString()}.`,
-      ),
+      `${by} releases ${JSON.stringify(key)} (store "${backend.name}", ${holders.join('; ')}) at ${new Date().toISOString()}.`,
     );
     const owners = selected.holders.map(({ owner }) => owner);
     const released = await runtime.engine.admin.forceRelease(backend, key, owners).catch(ifUnavailable('unknown'));

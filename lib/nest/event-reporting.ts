@@ -7,7 +7,6 @@ import type { EventHub } from '../core/engine/reporting/event-hub.js';
 import type { LockEventHub } from '../core/engine/reporting/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
 import { section } from '../utils/pages.js';
-import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
 const MAY_BE_KEPT = 'In a transaction, a lock lasts until the commit, unless it has ignoreTransaction: true.';
@@ -16,9 +15,7 @@ const IGNORE_TRANSACTION =
 
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(events: LockEventHub, logger: LoggerService): void {
-  // Keys can come from clients, and must not forge log lines.
-  const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void =>
-    void logger[level]?.(printable(line));
+  const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void => void logger[level]?.(line);
   const warn = throttledLog((line) => write('warn', line));
   const fail = throttledLog((line) => write('error', line));
 
@@ -117,8 +114,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     if (attempt === undefined) return;
     const what = `Attempt ${attempt} of the job "${key}" for ${timeOf(scheduledAt)} failed`;
     if (willRetry) write('warn', `${what}, and will be retried: ${describeCause(error)}`);
-    else
-      logger.error(printable(`${what}, and no retry is left: ${describeCause(error)}`), (error as Error | null)?.stack);
+    else logger.error(`${what}, and no retry is left: ${describeCause(error)}`, (error as Error | null)?.stack);
   });
   events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
   logListenerErrors(events, logger, 'lock');
@@ -130,7 +126,7 @@ export function logListenerErrors<Events>(
   logger: LoggerService,
   kind: 'lock' | 'idempotency',
 ): void {
-  const fail = throttledLog((line) => void logger.error(printable(line)));
+  const fail = throttledLog((line) => void logger.error(line));
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the ${kind} event "${event}"`;
     fail(what, () => (event === 'job' ? '' : `${what} failed: `) + describeCause(error));

@@ -1,4 +1,4 @@
-import { Logger, type LoggerService } from '@nestjs/common';
+import type { LoggerService } from '@nestjs/common';
 import { closeAdmission } from '../core/engine/calls/admission.js';
 import {
   GracePeriod,
@@ -6,8 +6,8 @@ import {
   type ApplicationState,
   type ShutdownWait,
 } from '../core/engine/calls/grace-period.js';
+import { escapingLogger } from '../core/escaping-logger.js';
 import { sleep, systemClock } from '../utils/clock.js';
-import { printable } from '../utils/printable.js';
 import { delaySigterm } from './sigterm.js';
 
 const LONG_WAIT_MS = 1_000;
@@ -43,7 +43,7 @@ export class Shutdown {
   private static readonly open = new Set<Shutdown>();
   private readonly participants: ShutdownParticipant[] = [];
 
-  constructor(private readonly logger: LoggerService | false = new Logger('LockModule')) {}
+  constructor(private readonly logger: LoggerService | false = escapingLogger('LockModule')) {}
 
   join(participant: ShutdownParticipant): void {
     this.participants.push(participant);
@@ -109,7 +109,7 @@ export class Shutdown {
       const pending = [...new Set(waits.flatMap((wait) => wait.pending()).map(({ description }) => description))];
       if (pending.length === 0 || !this.logger) return;
       const omitted = pending.splice(MAX_LOGGED_ACTIVITIES).length;
-      const list = printable(pending.join(', ')) + (omitted > 0 ? ` and ${omitted} more` : '');
+      const list = pending.join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
       this.logger.log(`Before ${next}, the shutdown waits up to shutdownTimeout for ${list}.`);
     });
     await untilFinished(waits);

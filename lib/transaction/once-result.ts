@@ -1,9 +1,8 @@
 // Converts a result of onceInTransaction() to the string that its row holds, and back.
-import { Logger } from '@nestjs/common';
 import { IdempotencyMismatchError, IdempotencyNotReplayableError } from '../core/errors/index.js';
+import { escapingLogger } from '../core/escaping-logger.js';
 import { fromData, toData, type ResultCodec } from '../core/result-codec.js';
 import { findNonData, sizeOf } from '../utils/plain-data.js';
-import { printable } from '../utils/printable.js';
 import { deserialize } from '../utils/serialization/deserialize.js';
 import { serialize } from '../utils/serialization/serialize.js';
 import { CALL_SITE } from './once-table.js';
@@ -17,7 +16,7 @@ const NOT_REPLAYABLE = '-';
  */
 const FINGERPRINT_SUFFIX = /\.([\da-f]{64})$/;
 
-const logger = new Logger('onceInTransaction');
+const logger = escapingLogger('onceInTransaction');
 
 /** What a call needs to store or replay its result. */
 export interface OnceCall<T> extends ResultCodec<T> {
@@ -48,10 +47,8 @@ async function encode<T>(result: T, call: OnceCall<T>): Promise<string> {
   const size = sizeOf(data);
   if (size <= maxSize) return serialize(data).toString('base64');
   logger.warn(
-    printable(
-      `Repeated calls for "${key}" will fail, because its result has ${size} bytes, but maxSize is ${maxSize}. ` +
-        'Return less from the callback, such as an ID, or raise maxSize.',
-    ),
+    `Repeated calls for "${key}" will fail, because its result has ${size} bytes, but maxSize is ${maxSize}. ` +
+      'Return less from the callback, such as an ID, or raise maxSize.',
   );
   return NOT_REPLAYABLE;
 }
@@ -66,10 +63,8 @@ function plainOrUndefined(result: unknown, key: string): unknown {
   if (!reportedKinds.has(problem.kind)) {
     reportedKinds.add(problem.kind);
     logger.warn(
-      printable(
-        `Repeated calls for "${key}" will receive undefined, because ${problem.path} is ${problem.kind}, which cannot be stored. ` +
-          'Return plain data or nothing from the callback, or set serialize and deserialize. This is logged once for each class.',
-      ),
+      `Repeated calls for "${key}" will receive undefined, because ${problem.path} is ${problem.kind}, which cannot be stored. ` +
+        'Return plain data or nothing from the callback, or set serialize and deserialize. This is logged once for each class.',
     );
   }
   return undefined;

@@ -1,5 +1,5 @@
-import { Logger } from '@nestjs/common';
 import { detailOf, LockUnavailableError, type LockOptionsError } from '../core/errors/index.js';
+import { escapingLogger } from '../core/escaping-logger.js';
 import { optionError } from '../core/options/index.js';
 import type { SqlDialect } from '../sql-access/libraries/common/client.js';
 import { ONE_LOCK_ADVICE } from '../sql-access/libraries/sqlite.js';
@@ -8,7 +8,6 @@ import { mysqlDdl } from '../sql-access/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { sqliteFault } from '../sql-access/tables/sqlite-ddl.js';
 import { tableError, type TableUser } from '../sql-access/tables/table-errors.js';
-import { printable } from '../utils/printable.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
 /**
@@ -64,7 +63,7 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
   );
 }
 
-const logOldSnapshot = throttledLog((line) => new Logger('lockInTransaction').warn(printable(line)));
+const logOldSnapshot = throttledLog((line) => escapingLogger('lockInTransaction').warn(line));
 
 /** Creates the error for a snapshot of MySQL that lacks a holder's commit. Logs it, because Nest logs no status 503. */
 export function oldSnapshot(key: string): LockTransactionError {

@@ -1,6 +1,7 @@
 // Who may receive the outcome of a handler. Only the application knows that.
-import { InternalServerErrorException, Logger } from '@nestjs/common';
+import { InternalServerErrorException } from '@nestjs/common';
 import { LockKeyError } from '../../core/errors/index.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { checkLength, refuseUnsafeInteger } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
 import { show } from '../../utils/show.js';
@@ -20,7 +21,7 @@ export const SCOPE_RULE = rules.optional(
   ),
 );
 
-const logger = new Logger('IdempotencyModule');
+const logger = escapingLogger('IdempotencyModule');
 
 /**
  * Returns the caller of a request, or `null` if all callers count as one.

@@ -1,5 +1,4 @@
-import type { Logger } from '@nestjs/common';
-import { printable } from '../../utils/printable.js';
+import type { LoggerService } from '@nestjs/common';
 import { isThenable } from '../../utils/thenable.js';
 import type { IdempotencyOutcome } from '../idempotency-options.js';
 import type { CallRecord } from './call-record.js';
@@ -29,7 +28,7 @@ interface AcquisitionParts {
   readonly lease: RecordLease;
   readonly retain: number;
   readonly storeIf: ((outcome: IdempotencyOutcome) => unknown) | undefined;
-  readonly logger: Logger;
+  readonly logger: LoggerService;
   readonly execute: () => Promise<Execution>;
   readonly beforeWrite: () => void;
 }
@@ -57,7 +56,7 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
       try {
         return storeIf ? callStoreIf(storeIf, outcome) : byDefault;
       } catch (error) {
-        logger.error(`${subject}: storeIf failed, so the default applies: ${printable(error)}`);
+        logger.error(`${subject}: storeIf failed, so the default applies: ${String(error)}`);
         return byDefault;
       }
     },

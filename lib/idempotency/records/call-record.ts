@@ -1,9 +1,8 @@
-import type { Logger } from '@nestjs/common';
+import type { LoggerService } from '@nestjs/common';
 import { IdempotencyMismatchError } from '../../core/errors/index.js';
 import { checkSize } from '../../core/result-codec.js';
 import { section } from '../../utils/pages.js';
 import { sizeOf } from '../../utils/plain-data.js';
-import { printable } from '../../utils/printable.js';
 import { differenceOf, NO_CALLER } from '../identity/origin.js';
 import type { IdempotentCall } from './idempotent-call.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
@@ -13,7 +12,7 @@ import type { RecordCodec, SealedOutcome } from './record-codec.js';
 export interface RecordContext {
   readonly codec: RecordCodec;
   readonly maxSize: number;
-  readonly logger: Logger;
+  readonly logger: LoggerService;
   readonly warnThrottled: (kind: string, line: () => string) => void;
 }
 
@@ -37,15 +36,16 @@ export class CallRecord {
     private readonly call: IdempotentCall,
     private readonly context: RecordContext,
   ) {
-    this.subject = printable(`${call.callSite}, key "${call.key}"`);
+    this.subject = `${call.callSite}, key "${call.key}"`;
   }
 
   /** Falls back to a record without an outcome, because the callback must not run again. */
   encode(outcome: StoredOutcome): SealedOutcome {
     const { logger, maxSize } = this.context;
     if (outcome.kind === 'not-replayable') {
-      const reason = printable(outcome.reason);
-      logger.warn(`${this.subject}: repeated calls will fail, because the outcome cannot be replayed: ${reason}`);
+      logger.warn(
+        `${this.subject}: repeated calls will fail, because the outcome cannot be replayed: ${outcome.reason}`,
+      );
       return this.seal(outcome);
     }
     try {
@@ -116,7 +116,7 @@ export class CallRecord {
       return this.context.codec.decode(content, key);
     } catch (error) {
       const reason = `its record cannot be read: ${(error as Error).message}`;
-      this.context.logger.warn(`${this.subject}: a repeated call has failed, because ${printable(reason)}`);
+      this.context.logger.warn(`${this.subject}: a repeated call has failed, because ${reason}`);
       return notReplayable(reason);
     }
   }

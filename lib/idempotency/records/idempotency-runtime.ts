@@ -1,4 +1,3 @@
-import { Logger } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import type { RecordStore } from '../../core/contract/index.js';
 import { within } from '../../core/deadline.js';
@@ -21,6 +20,7 @@ import {
   IdempotencyMismatchError,
   LockShutdownError,
 } from '../../core/errors/index.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS, takeover } from '../../core/runtime/lock-runtime.js';
@@ -36,7 +36,6 @@ import { WatchedCall } from '../../nest/transactions/watched-call.js';
 import { attempt } from '../../utils/attempt.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { deferErrors } from '../../utils/deferred-errors.js';
-import { printable } from '../../utils/printable.js';
 import { show } from '../../utils/show.js';
 import { throttledLog } from '../../utils/throttled-log.js';
 import { WaitGroup } from '../../utils/wait-group.js';
@@ -98,8 +97,8 @@ export class IdempotencyRuntime {
   readonly codec: RecordCodec;
   readonly running = new RunningCalls();
   readonly backends = new Map<string, RecordBackend>();
-  private readonly logger = new Logger('IdempotencyModule');
-  private readonly warnThrottled = throttledLog((line) => this.logger.warn(printable(line)));
+  private readonly logger = escapingLogger('IdempotencyModule');
+  private readonly warnThrottled = throttledLog((line) => this.logger.warn(line));
   private readonly recordContext: RecordContext;
   private readonly queueContext: QueueContext;
   private readonly cleaner: Cleaner;

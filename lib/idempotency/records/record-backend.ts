@@ -1,8 +1,7 @@
-import { Logger } from '@nestjs/common';
+import type { LoggerService } from '@nestjs/common';
 import type { RecordState, RecordStore } from '../../core/contract/index.js';
 import { describeStore, NamedStore } from '../../core/engine/backend/named-store.js';
 import { checkBoolean, checkRecordState } from '../../core/engine/backend/reply-validation.js';
-import { printable } from '../../utils/printable.js';
 import { RecordWrites } from './record-lease.js';
 
 /** A record store of the module. Its requests reject if the reply is not understood. */
@@ -12,7 +11,7 @@ export class RecordBackend extends NamedStore<RecordStore> {
   constructor(
     name: string,
     records: RecordStore,
-    private readonly logger: Logger,
+    private readonly logger: LoggerService,
   ) {
     super(name, records, (warning) => logger.warn(warning));
   }
@@ -44,6 +43,6 @@ export class RecordBackend extends NamedStore<RecordStore> {
 
   /** Logs where the records are, so that two instances can be compared. */
   protected override onOpened(): void {
-    this.logger.log(printable(`The record store "${this.name}" is open: ${describeStore(this.store)}.`));
+    this.logger.log(`The record store "${this.name}" is open: ${describeStore(this.store)}.`);
   }
 }

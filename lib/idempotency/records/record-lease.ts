@@ -5,7 +5,6 @@ import type { DuplicateReason } from '../../core/engine/reporting/idempotency-ev
 import { detailOf } from '../../core/errors/index.js';
 import { backoff } from '../../utils/backoff.js';
 import { sleep } from '../../utils/clock.js';
-import { printable } from '../../utils/printable.js';
 import { Throttle } from '../../utils/throttle.js';
 import type { Call } from './call-queue.js';
 import type { RecordBackend } from './record-backend.js';
@@ -268,7 +267,7 @@ export class RecordLease implements Activity {
   }
 
   #onFailure(request: 'renewal' | 'completion' | 'release', error: unknown): undefined {
-    this.failureNote = ` The store failed: ${printable(detailOf(error))}`;
+    this.failureNote = ` The store failed: ${detailOf(error)}`;
     if (!this.#ended) this.call.onRetry(request, error);
   }
 }

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
-import { Logger, type FactoryProvider, type OnApplicationShutdown, type Type } from '@nestjs/common';
+import type { FactoryProvider, OnApplicationShutdown, Type } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
 import { NamedStore } from '../../core/engine/backend/named-store.js';
 import { DEFAULT_STARTUP_TIMEOUT, openStores } from '../../core/engine/backend/open-stores.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { IdempotencyNotReplayableError } from '../../core/errors/index.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { MAX_KEY_LENGTH } from '../../core/keys/index.js';
 import { outageReporter, type ReportOutage } from '../../idempotency/records/outage-reporter.js';
 import { startupLog } from '../../nest/event-reporting.js';
@@ -38,7 +39,7 @@ export function provideIdempotencyStore(
     provide: Symbol('nestjs-distributed-lock:nestjs-idempotency'),
     inject: [storage],
     useFactory: async (registry: RecordSourceRegistry) => {
-      const logger = new Logger('IdempotencyStore');
+      const logger = escapingLogger('IdempotencyStore');
       const backend = new NamedStore('default', records, (warning) => logger.warn(warning));
       registry.registerSource(withAnyKey(nonReentrant(backend.store, outageReporter(logger))));
       try {

@@ -1,10 +1,10 @@
 import { hostname } from 'node:os';
-import { Logger } from '@nestjs/common';
 import { StoreUse, type AcquireRequest, type AcquireResult, type LockStore } from '../../core/contract/index.js';
 import { DEFAULT_STARTUP_TIMEOUT } from '../../core/engine/backend/open-stores.js';
 import type { Hold } from '../../core/engine/holding/hold.js';
 import { LockEngine } from '../../core/engine/lock-engine.js';
 import { LockContendedError, LockUnavailableError } from '../../core/errors/index.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { checkText } from '../../core/keys/index.js';
 import { optionError, rules } from '../../core/options/index.js';
 import { startupLog } from '../../nest/event-reporting.js';
@@ -17,6 +17,7 @@ import { startupLog } from '../../nest/event-reporting.js';
 export type NestjsLockResult = { acquired: true; fencingToken: number } | { acquired: false };
 
 const NAME = 'nestjs-locks';
+const logger = escapingLogger('NestjsLockStore');
 const isTtl = rules.count(1, Infinity, ' (ms)');
 
 /** Allows for the time between extending a lock and reading its remaining validity. */
@@ -70,14 +71,12 @@ export class NestjsLockStore {
     const stores = new Map([[NAME, hasSessions(store) ? new LongerSessions(store) : store]]);
     this.engine = new LockEngine({ stores, label, handOff: { max: 0, time: 0 } });
     // The other events reach `@nestjs/locks` as results or errors.
-    this.engine.events.on('storeWarning', ({ warning }) =>
-      Logger.warn(`The ${store.name} store: ${warning}`, 'NestjsLockStore'),
-    );
+    this.engine.events.on('storeWarning', ({ warning }) => logger.warn(`The ${store.name} store: ${warning}`));
   }
 
   /** Connects to the store, with retries for up to 30 s. Optional: otherwise the first call connects. */
   open(): Promise<void> {
-    return this.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(new Logger('NestjsLockStore')) });
+    return this.engine.open({ timeout: DEFAULT_STARTUP_TIMEOUT, log: startupLog(logger) });
   }
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {

@@ -1,7 +1,8 @@
-import { Inject, Injectable, Logger } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { bounded } from '../../core/deadline.js';
 import type { StoreName } from '../../core/engine/reporting/lock-telemetry.js';
 import { codeOf, detailOf } from '../../core/errors/index.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { optionError, readOptions, rules, type Duration, type RulesFor } from '../../core/options/index.js';
 import { LockService } from '../../lock.service.js';
 import { show } from '../../utils/show.js';
@@ -54,7 +55,7 @@ const KEY = 'nestjs-distributed-lock:health';
 @Injectable()
 export class LockHealthIndicator {
   private readonly down = new Set<string>();
-  private readonly logger = new Logger('LockHealthIndicator');
+  private readonly logger = escapingLogger('LockHealthIndicator');
 
   /** @internal */
   constructor(@Inject(LockService) private readonly locks: LockService) {}

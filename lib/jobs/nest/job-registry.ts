@@ -1,5 +1,6 @@
-import { Inject, Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
+import { Inject, Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { canonicalKey } from '../../core/keys/index.js';
 import { decoratedClasses } from '../../nest/discovery/decorated-classes.js';
 import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
@@ -16,7 +17,7 @@ import { Job } from './job.js';
 import { checkTimer, isScheduled } from './schedule-internals.js';
 import { interceptScheduler, type ScheduledMethod } from './scheduler.js';
 
-const logger = new Logger('LockModule');
+const logger = escapingLogger('LockModule');
 
 export interface ListedJob {
   readonly key: string;

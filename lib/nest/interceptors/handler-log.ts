@@ -1,11 +1,11 @@
 // What is logged for a handler whose error reaches no client, or whose request is refused.
-import { Logger, type ExecutionContext, type HttpException } from '@nestjs/common';
+import type { ExecutionContext, HttpException } from '@nestjs/common';
 import { detailOf } from '../../core/errors/index.js';
-import { printable } from '../../utils/printable.js';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { throttledLog } from '../../utils/throttled-log.js';
 import { RequestAbandoned } from './current-request.js';
 
-const logger = new Logger('LockInterceptor');
+const logger = escapingLogger('LockInterceptor');
 
 export function nameOf(context: ExecutionContext): string {
   return `${context.getClass().name}.${context.getHandler().name}`;
@@ -60,7 +60,7 @@ const throttledWarnings = new WeakMap<object, ReturnType<typeof throttledLog>>()
  *   of a process do not silence each other
  */
 function throttledWarningOf(source: object): ReturnType<typeof throttledLog> {
-  return throttledWarnings.getOrInsertComputed(source, () => throttledLog((line) => logger.warn(printable(line))));
+  return throttledWarnings.getOrInsertComputed(source, () => throttledLog((line) => logger.warn(line)));
 }
 
 const loggedRefusals = new WeakMap<object, Set<string>>();
@@ -77,5 +77,5 @@ export function logRefusal(application: object, callSite: string, refusal: HttpE
   if (logged.has(line)) return;
   logged.add(line);
   const reason = detailOf(refusal.cause).replace(`${callSite}: `, '');
-  logger.warn(printable(`${line}, which is logged only once: ${reason}`));
+  logger.warn(`${line}, which is logged only once: ${reason}`);
 }

@@ -1,5 +1,6 @@
-import { Inject, Logger, Module, type OnApplicationShutdown } from '@nestjs/common';
+import { Inject, Module, type OnApplicationShutdown } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
+import { escapingLogger } from '../../core/escaping-logger.js';
 import { hasMembers, unlessItThrows, type Members } from '../../utils/members.js';
 import { followEventPatterns, followEvents } from '../events/follow-events.js';
 import { LockLifecycleModule, Startup } from '../lifecycle.module.js';
@@ -7,7 +8,7 @@ import { followTransactions } from './follow-transactions.js';
 import { followPostgresJs } from './postgres-js.js';
 import { watchDrivers, watchedDrivers } from './watch-drivers.js';
 
-const logger = new Logger('LockModule');
+const logger = escapingLogger('LockModule');
 
 /** Follows the transactions and the events of an application. Locks and idempotency share it. */
 @Module({ imports: [DiscoveryModule, LockLifecycleModule] })

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import type { Logger } from '@nestjs/common';
 import { LockEventHub } from '../../../lib/core/engine/reporting/lock-events.js';
+import { escapingLogger } from '../../../lib/core/escaping-logger.js';
 import { LockContendedError, LockLostError, type StoreGuarantees } from '../../../lib/index.js';
 import { logLockEvents } from '../../../lib/nest/event-reporting.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
@@ -18,7 +19,7 @@ beforeEach(() => {
   time = 0;
   const levels = ['fatal', 'error', 'warn', 'log', 'debug', 'verbose'];
   const logger = Object.fromEntries(levels.map((level) => [level, (line: string) => lines.push([level, line])]));
-  logLockEvents(events, logger as unknown as Logger);
+  logLockEvents(events, escapingLogger(logger as unknown as Logger));
   jest.spyOn(performance, 'now').mockImplementation(() => time);
 });
 

@@ -1,6 +1,5 @@
 import { backoff } from '../../../utils/backoff.js';
 import { onAbort } from '../../../utils/cancellation.js';
-import { printable } from '../../../utils/printable.js';
 import { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Clock } from '../../contract/index.js';
 import { detailOf, isRetryable } from '../../errors/index.js';
@@ -75,5 +74,5 @@ export async function openStores(
 
 function describeRetry({ name, store }: AnyNamedStore, error: unknown, remaining: number): string {
   const retry = `The start-up retries for another ${Math.ceil(remaining / 1_000)} s (startupTimeout)`;
-  return printable(`The store "${name}" (${store.name}) could not be opened. ${retry}: ${detailOf(error)}`);
+  return `The store "${name}" (${store.name}) could not be opened. ${retry}: ${detailOf(error)}`;
 }

@@ -1,0 +1,12 @@
+import { Logger, type LoggerService } from '@nestjs/common';
+import { printable } from '../utils/printable.js';
+
+/** Wraps a logger, or Nest's for a context, so that a key or an error in a line cannot forge another line. */
+export function escapingLogger(target: LoggerService | string): LoggerService {
+  const logger = typeof target === 'string' ? new Logger(target) : target;
+  const writer =
+    (level: 'debug' | 'log' | 'warn' | 'error') =>
+    (line: unknown, ...rest: unknown[]): void =>
+      void logger[level]?.(typeof line === 'string' ? printable(line) : line, ...rest);
+  return { debug: writer('debug'), log: writer('log'), warn: writer('warn'), error: writer('error') };
+}
