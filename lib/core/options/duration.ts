@@ -28,7 +28,7 @@ export interface DurationRule {
   readonly needsUnit?: (ms: number) => boolean;
 }
 
-/** A lifetime ends a lock, or the wait for a piece of work. Read as milliseconds, seconds would end it far too early. */
+/** A lifetime ends a lock, or the wait for a piece of work. Seconds, read as milliseconds, end it far too early. */
 export const LIFETIME = { needsUnit: (ms: number): boolean => ms % 1_000 !== 0 };
 /** The usual times of a record are round in both units, like 2,592,000 s. */
 export const RETENTION: DurationRule = { min: 1, needsUnit: () => true };

@@ -1,7 +1,7 @@
-import type { LoggerService } from '@nestjs/common';
 import type { RecordState, RecordStore } from '../../core/contract/index.js';
 import { describeStore, NamedStore } from '../../core/engine/backend/named-store.js';
 import { checkBoolean, checkRecordState } from '../../core/engine/backend/reply-validation.js';
+import type { Log } from '../../core/escaping-logger.js';
 import { RecordWrites } from './record-lease.js';
 
 /** A record store of the module. Its requests reject if the reply is not understood. */
@@ -11,7 +11,7 @@ export class RecordBackend extends NamedStore<RecordStore> {
   constructor(
     name: string,
     records: RecordStore,
-    private readonly logger: LoggerService,
+    private readonly logger: Log,
   ) {
     super(name, records, (warning) => logger.warn(warning));
   }

@@ -37,7 +37,7 @@ describe('a parameter that is declared as a number', () => {
     @Post('property/:id')
     @DistributedLock('refund:<path.id>')
     async byProperty(@Param() path: Path) {
-      return { ...path, ...reply() };
+      return { path, ...reply() };
     }
 
     @Post('destructured/:id')
@@ -59,7 +59,7 @@ describe('a parameter that is declared as a number', () => {
     }
 
     @Post('converted/:id')
-    @DistributedLock((id: number) => lockKey`refund:${Number(id)}`)
+    @DistributedLock((id: unknown) => lockKey`refund:${Number(id)}`)
     async converted(@Param('id') _id: number) {
       return reply();
     }
@@ -73,7 +73,7 @@ describe('a parameter that is declared as a number', () => {
     @Post('text/:code/:page')
     @DistributedLock('refund:<path.code>')
     async text(@Param() path: Path, @Param('page') _page: number) {
-      return { ...path, ...reply() };
+      return { path, ...reply() };
     }
   }
 

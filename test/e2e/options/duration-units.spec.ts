@@ -106,7 +106,7 @@ describe('a declared duration', () => {
 });
 
 describe('the duration of one call', () => {
-  const needsUnit = (name: string, value: unknown) => ({
+  const needsUnit = (name: string, value: number | string) => ({
     code: 'LOCK_OPTIONS',
     message: expect.stringContaining(
       `${name} is ${value}, without a unit. Write '${value}s' for seconds, or '${value}ms' for milliseconds. ` +

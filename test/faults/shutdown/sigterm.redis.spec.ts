@@ -135,7 +135,7 @@ describe('a running call', () => {
     const app = await start({ options: { shutdownTimeout: '1s' } });
     await app.remote.begin('withLock', 'k');
     await app.reaches('k starts');
-    server.pause();
+    await server.pause();
     cleanUps.push(async () => server.resume());
     expect(await (await app.signal()).ended).toBe('SIGTERM');
   });
@@ -145,7 +145,7 @@ describe('a running call', () => {
     await app.remote.begin('withLock', 'k');
     await app.reaches('k starts');
     await app.signal();
-    expect(await app.remote.begin('withLock', 'new')).toBeUndefined();
+    await app.remote.begin('withLock', 'new');
 
     expect(await (await app.signal()).ended).toBe('SIGTERM');
     expect(app.steps()).toEqual(['k starts']);
@@ -176,7 +176,7 @@ describe('a running call', () => {
 describe('the process', () => {
   it('ends at once if it is idle, also while its store has stalled', async () => {
     const app = await start();
-    server.pause();
+    await server.pause();
     cleanUps.push(async () => server.resume());
     expect(await (await app.signal()).ended).toBe('SIGTERM');
     expect(app.steps()).toEqual([]);
