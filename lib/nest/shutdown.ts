@@ -6,7 +6,6 @@ import {
   type ApplicationState,
   type ShutdownWait,
 } from '../core/engine/calls/grace-period.js';
-import { escapingLogger } from '../core/escaping-logger.js';
 import { sleep, systemClock } from '../utils/clock.js';
 import { delaySigterm } from './sigterm.js';
 
@@ -43,7 +42,11 @@ export class Shutdown {
   private static readonly open = new Set<Shutdown>();
   private readonly participants: ShutdownParticipant[] = [];
 
-  constructor(private readonly logger: LoggerService | false = escapingLogger('LockModule')) {}
+  /** @param holdRequests stops the application's server from starting work, at a SIGTERM that it does not handle */
+  constructor(
+    private readonly logger: LoggerService | false,
+    private readonly holdRequests?: () => void,
+  ) {}
 
   join(participant: ShutdownParticipant): void {
     this.participants.push(participant);
@@ -94,6 +97,7 @@ export class Shutdown {
   private static async drain(applications: readonly Shutdown[]): Promise<void> {
     const all = new Shutdown(applications.find(({ logger }) => logger)?.logger ?? false);
     all.participants.push(...applications.flatMap(({ participants }) => participants));
+    for (const { holdRequests } of applications) holdRequests?.();
     closeAdmission(() => all.participants.some((participant) => participant.includesCaller()));
     await all.awaitAndLog([GracePeriod.drained(all.begin().map(({ period }) => period))], 'the process ends');
     await Promise.race([all.closeAtOnce(), sleep(systemClock, LAST_REQUESTS_MS)]);

@@ -3,9 +3,11 @@ import { runInThisContext } from 'node:vm';
 const SIGNAL = 'SIGTERM';
 /** What a shell reports of a process that the signal has ended. */
 const EXIT_CODE = 143;
+/** A signal to a process group arrives twice, if a parent such as npm passes it on. */
+const ECHO_MS = 100;
 
 let finishWork: (() => Promise<void>) | undefined;
-let hasArrived = false;
+let arrivedAt: number | undefined;
 
 /**
  * Runs `finish` between SIGTERM and the end of the process, unless the application handles that signal itself.
@@ -13,7 +15,7 @@ let hasArrived = false;
  */
 export function delaySigterm(finish: (() => Promise<void>) | undefined): void {
   // In a sandbox such as Jest's, `process` is a copy. A listener on it swallows the signal, but is never called.
-  if (hasArrived || runInThisContext('globalThis') !== globalThis) return;
+  if (arrivedAt !== undefined || runInThisContext('globalThis') !== globalThis) return;
   if (finish === undefined) process.off(SIGNAL, onSignal);
   // First, so that it still sees a listener from once().
   else if (!process.listeners(SIGNAL).includes(onSignal)) process.prependListener(SIGNAL, onSignal);
@@ -21,11 +23,13 @@ export function delaySigterm(finish: (() => Promise<void>) | undefined): void {
 }
 
 function onSignal(): void {
-  const isSecond = hasArrived;
-  hasArrived = true;
-  if (isSecond) endProcess();
+  if (arrivedAt !== undefined) {
+    if (performance.now() - arrivedAt > ECHO_MS) endProcess();
+    return;
+  }
+  arrivedAt = performance.now();
   // The others then see the process as it would be without this listener.
-  else if (process.listenerCount(SIGNAL) > 1 + listenersOfSignalExit()) process.off(SIGNAL, onSignal);
+  if (process.listenerCount(SIGNAL) > 1 + listenersOfSignalExit()) process.off(SIGNAL, onSignal);
   else void finishWork?.().finally(endProcess);
 }
 

@@ -52,7 +52,7 @@ async function configOf(given: Partial<Config>) {
 
 async function start(given: Partial<Config> = {}) {
   const app = await configOf(given);
-  const worker = await WorkerProcess.launch<Commands>(WORKER, app.config);
+  const worker = await WorkerProcess.launch<Commands>(WORKER, app.config, ['--expose-gc']);
   cleanUps.push(() => worker.kill());
   /** Resolves once the process has handled the signal. */
   const signal = async () => {
@@ -151,6 +151,28 @@ describe('a running call', () => {
     expect(app.steps()).toEqual(['k starts']);
   });
 
+  it('outlasts a signal that a parent passes on at once', async () => {
+    const app = await start();
+    await app.remote.begin('withLock', 'k');
+    await app.reaches('k starts');
+    await app.remote.signalTwice();
+
+    await sleep(300);
+    app.go();
+
+    await app.reaches('k returns');
+  });
+
+  it('that waits for a second manual lock is not reported as a leak', async () => {
+    const app = await start({ options: { shutdownTimeout: '2s' } });
+    await app.remote.acquireTwice();
+    await app.reaches('first starts');
+    const { ended } = await app.signal();
+    app.go();
+    expect(await ended).toBe('SIGTERM');
+    expect(app.steps()).toEqual(['first starts']);
+  });
+
   it('is cut off at once with drainOnSigterm: false on one of the modules', async () => {
     const app = await start({ options: { ...PATIENT, drainOnSigterm: false } });
     await app.remote.begin('idempotent', 'k');
@@ -180,6 +202,21 @@ describe('the process', () => {
     cleanUps.push(async () => server.resume());
     expect(await (await app.signal()).ended).toBe('SIGTERM');
     expect(app.steps()).toEqual([]);
+  });
+
+  it('answers a request that only reads, and starts none that can write', async () => {
+    const app = await start();
+    await app.remote.begin('withLock', 'k');
+    await app.reaches('k starts');
+
+    const { ended } = await app.signal();
+    const response = app.post('deposits/1/new').catch(() => 'no response');
+    expect(await (await fetch(`http://127.0.0.1:${app.config.port}/health`)).text()).toBe('up');
+    expect(await Promise.race([response, sleep(300, 'pending')])).toBe('pending');
+    app.go();
+
+    expect([await ended, await response]).toEqual(['SIGTERM', 'no response']);
+    expect(app.steps()).not.toContain('deposit new arrives');
   });
 
   it('claims no further tick, and its leader steps down', async () => {

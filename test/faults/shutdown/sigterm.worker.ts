@@ -1,7 +1,7 @@
 // An application as `nest new` leaves it, without enableShutdownHooks(). It appends a line to a file for each step.
 import 'reflect-metadata';
 import { BullModule, Processor, WorkerHost } from '@nestjs/bullmq';
-import { Controller, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
+import { Controller, Get, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
@@ -96,7 +96,13 @@ class Routes {
 
   @Post('deposits/:account/:id')
   deposit(@Param('account') account: string, @Param('id') id: string): Promise<void> {
+    record(`deposit ${id} arrives`);
     return this.payments.deposit(account, id);
+  }
+
+  @Get('health')
+  health(): string {
+    return 'up';
   }
 }
 
@@ -204,6 +210,16 @@ const commands = {
       () => record(`${name} returns`),
       (error: unknown) => record(`${name} fails: ${String(error)}`),
     );
+  },
+  /** Collects the garbage while a second acquire() is pending under a first. */
+  async acquireTwice(): Promise<void> {
+    locks.on('leaked', ({ key }) => record(`${key} has leaked`));
+    void CALLS.acquire('first', () => locks.acquire('second'));
+    setInterval(() => gc!(), 100);
+  },
+  /** Sends them itself, so that a busy machine cannot part them. */
+  async signalTwice(): Promise<void> {
+    for (let count = 0; count < 2; count += 1) process.kill(process.pid, 'SIGTERM');
   },
   async detach(key: string): Promise<void> {
     handles.push(await locks.withLock(key, (lock) => lock.detach()));

@@ -170,7 +170,7 @@ async function expectProgramToLock(readme: string, project: string): Promise<voi
   // Each takes three seconds. A slow machine cannot fail a lower bound.
   expect(performance.now() - began).toBeGreaterThan(5_900);
 
-  // With the shutdown hooks, a deploy lets the holder finish.
+  // A deploy lets the holder finish.
   const last = pay(instances[0]);
   await exists('{lock::order:7}');
   await Promise.all(instances.map(({ group }) => group.stop('SIGTERM')));

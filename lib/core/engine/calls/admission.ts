@@ -9,6 +9,8 @@ export interface ManualKeys {
   count: number;
 }
 
+/** Shared, so that it keeps its callers in memory. Their manual locks would otherwise be reported as leaked. */
+const NEVER = new Promise<never>(() => undefined);
 const manualKeys = new AsyncContext<ManualKeys>();
 const admitted = new AsyncContext<{ hasEnded: boolean }>();
 
@@ -25,8 +27,9 @@ export function closeAdmission(includesCaller: () => boolean): void {
  * synchronously, as BullMQ does, so each message would admit the next.
  */
 export function heldBack(release: 'automatic' | 'manual' = 'automatic'): Promise<never> | undefined {
-  if (isNested === undefined || isNested() || (release === 'automatic' && manualKeys.get()?.count)) return undefined;
-  return new Promise(() => undefined);
+  return isNested === undefined || isNested() || (release === 'automatic' && manualKeys.get()?.count)
+    ? undefined
+    : NEVER;
 }
 
 /** Runs work whose calls must start, because the shutdown waits for it. */
