@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { section } from '../../utils/pages.js';
 import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
@@ -55,12 +56,17 @@ export interface MethodInfo {
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   if (typeof source === 'function') {
     const types = Array.from({ length: info.arity ?? 0 }, (_, position) => info.typeAt?.([String(position)]));
+    const keysOf = (self: unknown, args: readonly unknown[]) =>
+      checkKeys(source.apply(self, args as never[]), info.callSite);
     return ({ self, args }) => {
-      const keys = checkKeys(source.apply(self, args as never[]), info.callSite);
-      // Only its result shows which arguments a function has used as they are.
+      const keys = keysOf(self, args);
       for (const [position, type] of types.entries()) {
         const value = args[position];
-        if (isMisspelt(value, type) && keys.some((key) => key.includes(value)))
+        // Only another call shows whether the function uses that spelling.
+        if (
+          isMisspelt(value, type) &&
+          !isDeepStrictEqual(keys, keysOf(self, args.with(position, String(Number(value) || 0))))
+        )
           throw misspeltError(`parameter ${position}`, value, info.callSite);
       }
       return keys;

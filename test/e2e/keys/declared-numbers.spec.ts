@@ -64,6 +64,12 @@ describe('a parameter that is declared as a number', () => {
       return reply();
     }
 
+    @Post('unrelated/:id/:month')
+    @DistributedLock((id: string) => lockKey`refund:${id}`)
+    async unrelated(@Param('id') _id: string, @Param('month') _month: number) {
+      return reply();
+    }
+
     @Post('parsed/:id')
     @DistributedLock('refund:<id>')
     async parsed(@Param('id', ParseIntPipe) id: number) {
@@ -106,6 +112,8 @@ describe('a parameter that is declared as a number', () => {
     ['name/9007199254740993', 400],
     ['big/9007199254740993', 'refund:9007199254740993'],
     ['converted/007', 'refund:7'],
+    ['unrelated/5012/01', 'refund:5012'],
+    ['unrelated/01/01', 'refund:01'],
     ['parsed/007', 'refund:7'],
     ['text/007/01', 'refund:007'],
   ])('gives %s the key or status %p', async (path, expected) => {
