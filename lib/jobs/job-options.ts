@@ -2,6 +2,7 @@ import { detailOf } from '../core/errors/index.js';
 import { checkKey, checkText, declaredName, NameTemplate } from '../core/keys/index.js';
 import {
   optionError,
+  parseDuration,
   readOptions,
   rules,
   type Duration,
@@ -76,7 +77,7 @@ export interface OnOneInstanceOptions extends JobOptions {
    * The time between a failure and its retry. Default: `'10s'`.
    *
    * A function receives the attempt that has failed, from 1, and its error, which after a crash is a `LockLostError`.
-   * It returns the time, such as `` `${ms}ms` ``, or `false` to end the retries early.
+   * It returns the time, where any number counts as milliseconds, or `false` to end the retries early.
    */
   readonly retryDelay?: Duration | ((attempt: number, error: unknown) => Duration | false);
 }
@@ -206,7 +207,8 @@ function checkedDelay(delayOf: RetryDelay, callSite: string): DurableSettings['r
   return (attempt, error, report) => {
     try {
       const delay = delayOf(attempt, error);
-      return delay !== false && readDelay(delay, 'retryDelay', callSite);
+      // No caller could be refused, so a number without a unit must stand.
+      return delay !== false && parseDuration(delay, { min: 0 }, 'retryDelay', callSite);
     } catch (cause) {
       const problem = 'the function retryDelay must return a duration or false, so this retry follows in 10 s';
       report(optionError(callSite, `${problem} (${detailOf(cause).replace(`${callSite}: `, '')})`, cause));

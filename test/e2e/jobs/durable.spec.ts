@@ -572,6 +572,13 @@ describe('retries', () => {
     expect(failed.map(({ willRetry }) => willRetry)).toEqual([true, true, false]);
   });
 
+  it('take the number that a function has computed for milliseconds', async () => {
+    work = ({ tick }) => tick === '1' && fail();
+    await fleet.start('a', settle({ retries: 1, retryDelay: () => 2_500 }));
+    await advanceTo(minute(1.9));
+    expect(runs.map(({ at }) => at - minute(1))).toEqual([0, 2_500]);
+  });
+
   it.each([() => undefined, () => 'soon', () => JSON.parse('{')])('outlast a faulty function: %s', async (delay) => {
     work = ({ tick }) => tick === '1' && fail();
     await fleet.start('a', settle({ retries: 1, retryDelay: delay as never }));
