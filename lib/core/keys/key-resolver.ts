@@ -160,7 +160,7 @@ function parameterCount({ method, arity }: MethodInfo): number {
   return Math.max(names.length, method.length, isComplete ? 0 : 1);
 }
 
-/** Whether a name may be a minifier's, and so belong to another parameter. It leaves no parameter a longer one. */
+/** Whether a minifier may have given this name to another parameter. One that has run leaves no longer name. */
 function mayBeMinified(name: string, method: AnyFunction): boolean {
   if (!/^.$/u.test(name)) return false;
   const { names, isComplete } = declaredParameters(method);
