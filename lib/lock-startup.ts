@@ -1,6 +1,6 @@
-import type { LoggerService } from '@nestjs/common';
 import { LockEngine } from './core/engine/lock-engine.js';
 import { enclosingTransactions } from './core/engine/transactions/transaction.js';
+import type { Log } from './core/escaping-logger.js';
 import { LockRuntime } from './core/runtime/lock-runtime.js';
 import { JobRunner } from './jobs/job-runner.js';
 import type { ResolvedModuleOptions } from './lock-module-options.js';
@@ -8,10 +8,7 @@ import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting
 import type { ShutdownParticipant } from './nest/shutdown.js';
 
 /** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
-export async function startRuntime(
-  options: ResolvedModuleOptions,
-  logger: LoggerService | false,
-): Promise<LockRuntime> {
+export async function startRuntime(options: ResolvedModuleOptions, logger: Log | false): Promise<LockRuntime> {
   const { stores, createStore, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
   const engine = new LockEngine({ stores, createStore, label: instance, handOff, clock });
   if (logger) logLockEvents(engine.events, logger);
@@ -30,11 +27,11 @@ export async function startRuntime(
   return new LockRuntime(engine, defaults);
 }
 
-/** Returns the part of a runtime in the shutdown. Its closing warns of each job that it cuts off. */
+/** Adapts a runtime to `Shutdown`. Its `close()` logs a warning for each job that it cuts off. */
 export function participantOf(
   runtime: LockRuntime,
   { shutdownTimeout, drainOnSigterm }: ResolvedModuleOptions,
-  logger: LoggerService | false,
+  logger: Log | false,
   module: string,
 ): ShutdownParticipant {
   const { engine } = runtime;

@@ -41,12 +41,8 @@ function printSchema(name: string, options: object): number {
   }
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const statements = schemaStatements(dialect, given, `schema ${name}`);
-  return print(
-    statements
-      .map((text) => `${text};`)
-      .join('\n\n')
-      .split('\n'),
-  );
+  const script = statements.map((text) => `${text};`).join('\n\n');
+  return print(script.split('\n'));
 }
 
 main(process.argv.slice(2)).then(

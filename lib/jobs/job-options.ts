@@ -207,7 +207,7 @@ function checkedDelay(delayOf: RetryDelay, callSite: string): DurableSettings['r
   return (attempt, error, report) => {
     try {
       const delay = delayOf(attempt, error);
-      // No caller could be refused, so a number without a unit must stand.
+      // Any number counts as milliseconds here: an error would reach no caller, and would replace the delay.
       return delay !== false && parseDuration(delay, { min: 0 }, 'retryDelay', callSite);
     } catch (cause) {
       const problem = 'the function retryDelay must return a duration or false, so this retry follows in 10 s';

@@ -151,8 +151,8 @@ export class JobRunner {
     const about = { ...subjectOf(job, this.check(job)), scheduledAt: scheduled?.time };
     const start = (): Promise<T> => reportRun(engine, about, body);
     if (job.withoutOverlapping === undefined) {
-      const refusal = heldBack();
-      if (refusal !== undefined) return refusal;
+      const pending = heldBack();
+      if (pending !== undefined) return pending;
       this.#runsWithoutLock.add(about);
       return engine.tasks.run(describeJob(job), () => start().finally(() => this.#runsWithoutLock.delete(about)));
     }

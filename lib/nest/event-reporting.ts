@@ -1,11 +1,12 @@
 import { channel } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
-import { Logger, type LoggerService } from '@nestjs/common';
+import { Logger } from '@nestjs/common';
 import type { StoreGuarantees } from '../core/contract/index.js';
 import { describeStore } from '../core/engine/backend/named-store.js';
 import type { EventHub } from '../core/engine/reporting/event-hub.js';
 import type { LockEventHub } from '../core/engine/reporting/lock-events.js';
 import { detailOf } from '../core/errors/index.js';
+import type { Log } from '../core/escaping-logger.js';
 import { section } from '../utils/pages.js';
 import { throttledLog } from '../utils/throttled-log.js';
 
@@ -14,10 +15,9 @@ const IGNORE_TRANSACTION =
   'Keep transactions short, and lock their keys in one order. If the lock protects nothing that they read or write, set ignoreTransaction: true on it.';
 
 /** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
-export function logLockEvents(events: LockEventHub, logger: LoggerService): void {
-  const write = (level: 'debug' | 'log' | 'warn' | 'error', line: string): void => void logger[level]?.(line);
-  const warn = throttledLog((line) => write('warn', line));
-  const fail = throttledLog((line) => write('error', line));
+export function logLockEvents(events: LockEventHub, logger: Log): void {
+  const warn = throttledLog((line) => logger.warn(line));
+  const fail = throttledLog((line) => logger.error(line));
 
   // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
@@ -32,7 +32,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
       return `${what}: ${describeCause(cause)}`;
     });
   const logRecovery = ({ store }: { readonly store: string }): void => {
-    if (unavailableStores.delete(store)) write('log', `The store "${store}" is available again.`);
+    if (unavailableStores.delete(store)) logger.log(`The store "${store}" is available again.`);
     if (unavailableStores.size > 0) return;
     stopListening?.();
     stopListening = undefined;
@@ -40,7 +40,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
 
   events.on('storeOpened', ({ store, backend, description, guarantees }) => {
     const what = describeStore({ name: backend, description });
-    write('log', `The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
+    logger.log(`The store "${store}" is open: ${what}. ${describeReach(guarantees)}`);
   });
   events.on('renewed', logRecovery);
   events.on('leaked', ({ key, template, held }) => {
@@ -59,7 +59,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
   });
   events.on('lost', ({ error, held }) => {
     const why = error.cause === undefined ? '' : `: ${describeCause(error.cause)}`;
-    write('error', `${error.message}${why} (after ${Math.round(held)} ms)`);
+    logger.error(`${error.message}${why} (after ${Math.round(held)} ms)`);
   });
   events.on('renewalFailed', (event) => {
     const left = `the lock expires in ${Math.round(event.remaining)} ms`;
@@ -78,7 +78,7 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
       holder: `a transaction of ${holder} keeps it until its commit. ${IGNORE_TRANSACTION}`,
       caller: `${holder} holds it, and keeps it until the commit if it is in a transaction, as this call is. ${IGNORE_TRANSACTION}`,
     };
-    if (transaction === undefined) write('debug', `${refused}: ${holder} holds it. ${MAY_BE_KEPT}`);
+    if (transaction === undefined) logger.debug(`${refused}: ${holder} holds it. ${MAY_BE_KEPT}`);
     else warn(`a kept lock of ${template ?? 'no template'}`, () => `${refused}: ${reason[transaction]}`);
   });
   const skippedAtShutdown = new Set<string>();
@@ -96,9 +96,9 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     const line = `Skipped the job "${key}": ${explanation}.`;
     const job = template ?? key;
     if (reason === 'claimed' || reason === 'coalesced') {
-      write('debug', line);
+      logger.debug(line);
     } else if (reason === 'shutdown') {
-      write(skippedAtShutdown.has(job) ? 'debug' : 'warn', line);
+      logger[skippedAtShutdown.has(job) ? 'debug' : 'warn'](line);
       skippedAtShutdown.add(job);
     } else {
       warn(`${reason} of ${template ?? 'no template'}`, () => line);
@@ -113,20 +113,16 @@ export function logLockEvents(events: LockEventHub, logger: LoggerService): void
     // The caller of any other run receives its error.
     if (attempt === undefined) return;
     const what = `Attempt ${attempt} of the job "${key}" for ${timeOf(scheduledAt)} failed`;
-    if (willRetry) write('warn', `${what}, and will be retried: ${describeCause(error)}`);
+    if (willRetry) logger.warn(`${what}, and will be retried: ${describeCause(error)}`);
     else logger.error(`${what}, and no retry is left: ${describeCause(error)}`, (error as Error | null)?.stack);
   });
-  events.on('storeWarning', ({ store, warning }) => write('warn', `The store "${store}": ${warning}`));
+  events.on('storeWarning', ({ store, warning }) => logger.warn(`The store "${store}": ${warning}`));
   logListenerErrors(events, logger, 'lock');
 }
 
 /** Logs the errors of event listeners, of the tracer and of a job's background work, which no caller receives. */
-export function logListenerErrors<Events>(
-  events: EventHub<Events>,
-  logger: LoggerService,
-  kind: 'lock' | 'idempotency',
-): void {
-  const fail = throttledLog((line) => void logger.error(line));
+export function logListenerErrors<Events>(events: EventHub<Events>, logger: Log, kind: 'lock' | 'idempotency'): void {
+  const fail = throttledLog((line) => logger.error(line));
   events.onError = (error, event) => {
     const what = event === 'tracer' ? 'Lock telemetry' : `A listener of the ${kind} event "${event}"`;
     fail(what, () => (event === 'job' ? '' : `${what} failed: `) + describeCause(error));
@@ -137,7 +133,7 @@ export function logListenerErrors<Events>(
  * Returns the log of a start-up that waits for a store. It writes errors, because Nest's testing module prints no other
  * level, and flushes them, because `bufferLogs` would hold them back until the wait is over.
  */
-export function startupLog(logger: LoggerService): (line: string) => void {
+export function startupLog(logger: Log): (line: string) => void {
   return (line) => {
     logger.error(line);
     Logger.flush();

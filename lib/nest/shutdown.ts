@@ -38,7 +38,7 @@ export interface ShutdownParticipant {
  * At a SIGTERM that the application does not handle, no hook runs. The calls of all applications then finish together.
  */
 export class Shutdown {
-  /** Those that a SIGTERM concerns. */
+  /** The applications of this process that are open, and drain at SIGTERM. */
   private static readonly open = new Set<Shutdown>();
   private readonly participants: ShutdownParticipant[] = [];
 

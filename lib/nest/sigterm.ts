@@ -17,7 +17,7 @@ export function delaySigterm(finish: (() => Promise<void>) | undefined): void {
   // In a sandbox such as Jest's, `process` is a copy. A listener on it swallows the signal, but is never called.
   if (arrivedAt !== undefined || runInThisContext('globalThis') !== globalThis) return;
   if (finish === undefined) process.off(SIGNAL, onSignal);
-  // First, so that it still sees a listener from once().
+  // Prepended, so that it can count a listener from once(), which is removed when it is called.
   else if (!process.listeners(SIGNAL).includes(onSignal)) process.prependListener(SIGNAL, onSignal);
   finishWork = finish;
 }
@@ -28,12 +28,12 @@ function onSignal(): void {
     return;
   }
   arrivedAt = performance.now();
-  // The others then see the process as it would be without this listener.
+  // The application handles the signal. Its listeners may count each other, so this one leaves before they run.
   if (process.listenerCount(SIGNAL) > 1 + listenersOfSignalExit()) process.off(SIGNAL, onSignal);
   else void finishWork?.().finally(endProcess);
 }
 
-/** They act only if there is no other listener. Its versions 3 and 4 count each other in these places. */
+/** Counts the listeners of `signal-exit` 3 and 4, which do not handle the signal, but only observe the exit. */
 function listenersOfSignalExit(): number {
   const emitters: unknown[] = [
     Reflect.get(process, '__signal_exit_emitter__'),

@@ -15,6 +15,10 @@ export function isTemporal(value: unknown): value is { toString(): string; toIns
   return typeof value === 'object' && value !== null && typeOf(value).startsWith('Temporal.');
 }
 
+export function isTemporalDuration(value: unknown): value is Temporal.Duration {
+  return isTemporal(value) && typeOf(value) === 'Temporal.Duration';
+}
+
 /** Returns the bytes of a Buffer, a typed array or an ArrayBuffer, and `undefined` for any other value. */
 export function bytesOf(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);

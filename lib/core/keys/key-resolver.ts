@@ -54,24 +54,7 @@ export interface MethodInfo {
  * @throws LockKeyError for every mistake that can be detected without a call
  */
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
-  if (typeof source === 'function') {
-    const types = Array.from({ length: info.arity ?? 0 }, (_, position) => info.typeAt?.([String(position)]));
-    const keysOf = (self: unknown, args: readonly unknown[]) =>
-      checkKeys(source.apply(self, args as never[]), info.callSite);
-    return ({ self, args }) => {
-      const keys = keysOf(self, args);
-      for (const [position, type] of types.entries()) {
-        const value = args[position];
-        // Only another call shows whether the function uses that spelling.
-        if (
-          isMisspelt(value, type) &&
-          !isDeepStrictEqual(keys, keysOf(self, args.with(position, String(Number(value) || 0))))
-        )
-          throw misspeltError(`parameter ${position}`, value, info.callSite);
-      }
-      return keys;
-    };
-  }
+  if (typeof source === 'function') return functionResolver(source, info);
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
   checkCount(templates, info.callSite);
   const parameters = parametersOf(info.method, info.callSite);
@@ -102,6 +85,23 @@ export function unreadParameters(template: string, info: MethodInfo): string[] {
   return Array.from({ length }, (_, position) => position)
     .filter((position) => !read.includes(position))
     .map((position) => names[position]?.join(', ') || `<${position}>`);
+}
+
+function functionResolver(source: AnyFunction, { arity = 0, typeAt, callSite }: MethodInfo): ResolveKeys {
+  const types = Array.from({ length: arity }, (_, position) => typeAt?.([String(position)]));
+  const keysOf = (self: unknown, args: readonly unknown[]) => checkKeys(source.apply(self, args as never[]), callSite);
+  return ({ self, args }) => {
+    const keys = keysOf(self, args);
+    for (const [position, type] of types.entries()) {
+      const value = args[position];
+      if (!isMisspelt(value, type)) continue;
+      // The function may ignore or convert the argument. Its keys are then the same for the canonical text.
+      const canonical = args.with(position, String(Number(value) || 0));
+      if (!isDeepStrictEqual(keys, keysOf(self, canonical)))
+        throw misspeltError(`parameter ${position}`, value, callSite);
+    }
+    return keys;
+  };
 }
 
 function templateResolver(

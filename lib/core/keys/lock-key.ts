@@ -1,5 +1,5 @@
 import { unwrapBsonId } from '../../utils/bson-id.js';
-import { isTemporal, typeOf } from '../../utils/plain-data.js';
+import { isTemporal, isTemporalDuration } from '../../utils/plain-data.js';
 import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { hasMethod, isObject } from '../options/rules.js';
@@ -146,8 +146,6 @@ export function keyBuilder<Source>(
 }
 
 const COLON = 0x3a;
-/** Unlike the other `Temporal` values, equal durations can have different texts. */
-const DURATION = 'Temporal.Duration';
 
 /**
  * Creates an encoder for values that are followed by the literal `next`.
@@ -184,7 +182,8 @@ function textOf(value: unknown, name: string, callSite: string): string {
   // Escaping a megabyte would block the event loop, only for the key to be refused.
   if (typeof value === 'string') checkLength(value, name, callSite);
   if (typeof value === 'string' ? value !== '' && value.isWellFormed() : isScalar(value)) return String(value);
-  if (isTemporal(value) && typeOf(value) !== DURATION) return String(value.toInstant?.() ?? value);
+  // Unlike the other `Temporal` values, equal durations can have different texts.
+  if (isTemporal(value) && !isTemporalDuration(value)) return String(value.toInstant?.() ?? value);
   throw new LockKeyError(
     `${callSite}: ${name} is ${show(value)}, but must be a non-empty string, a finite number, a bigint, a boolean or an ObjectId. ` +
       `${adviceFor(value)}Nothing was locked.`,
@@ -193,7 +192,7 @@ function textOf(value: unknown, name: string, callSite: string): string {
 
 function adviceFor(value: unknown): string {
   if (!isObject(value) || Array.isArray(value)) return '';
-  if (typeOf(value) === DURATION) return "Use its total('seconds'). ";
+  if (isTemporalDuration(value)) return "Use its total('seconds'). ";
   // The toString() of a date depends on the time zone, and that of most objects is the same for all of them.
   if (hasMethod(value, 'toISOString'))
     return 'Use its toISOString(), as in the key function (day: Date) => lockKey`report:${day.toISOString()}`. ';

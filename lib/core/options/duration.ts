@@ -1,5 +1,5 @@
 import ms from 'ms';
-import { isTemporal, typeOf } from '../../utils/plain-data.js';
+import { isTemporalDuration } from '../../utils/plain-data.js';
 import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 
@@ -30,7 +30,7 @@ export interface DurationRule {
 
 /** A lifetime ends a lock, or the wait for a piece of work. Seconds, read as milliseconds, end it far too early. */
 export const LIFETIME = { needsUnit: (ms: number): boolean => ms % 1_000 !== 0 };
-/** The usual times of a record are round in both units, like 2,592,000 s. */
+/** `retain` always needs a unit: 2,592,000 is 30 days in seconds, but also whole seconds in milliseconds. */
 export const RETENTION: DurationRule = { min: 1, needsUnit: () => true };
 
 /**
@@ -39,10 +39,10 @@ export const RETENTION: DurationRule = { min: 1, needsUnit: () => true };
  * @throws LockOptionsError if `value` is not a duration, or is outside the limits of `rule`
  */
 export function parseDuration(value: unknown, rule: DurationRule, name: string, callSite: string): number {
-  const isDuration = isTemporal(value) && typeOf(value) === 'Temporal.Duration';
+  const isDuration = isTemporalDuration(value);
   const refusal = (problem: string): LockOptionsError =>
     new LockOptionsError(`${callSite}: ${name} is ${isDuration ? String(value) : show(value)}, ${problem}.`);
-  const parsed = isDuration ? totalOf(value as Temporal.Duration) : toMilliseconds(value);
+  const parsed = isDuration ? totalOf(value) : toMilliseconds(value);
   if (isDuration && parsed === undefined)
     throw refusal('but months and years have no fixed length. Write them in days');
   // The package `ms` ignores case, and has no months.

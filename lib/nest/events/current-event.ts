@@ -78,8 +78,8 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
   const { callSite, signal, clock, activities } = deferred;
   const event = events.get() as CurrentEvent;
   signal?.throwIfAborted();
-  const refusal = heldBack();
-  if (refusal !== undefined) return refusal;
+  const pending = heldBack();
+  if (pending !== undefined) return pending;
   const { promise: cutShort, resolve: goOn, reject: giveUp } = Promise.withResolvers<undefined>();
   const interrupt = (): void => giveUp(new LockShutdownError());
   const activity = { call: {}, description: `an event for ${callSite}`, isWaiting: true, interrupt };
