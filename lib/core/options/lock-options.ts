@@ -182,6 +182,14 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
    */
   readonly onLost?: 'rollback' | 'report' | 'throw';
   /**
+   * Whether the call, or the transaction that keeps its lock, waits for the release. `false` releases in the
+   * background, which saves a round trip. Exclusion is not affected, but another process that tries at once with
+   * `wait: 0` is often refused. Default `true`.
+   *
+   * A shutdown, `onLost: 'throw'`, `lock.release()`, jobs and leaders always wait.
+   */
+  readonly awaitRelease?: boolean;
+  /**
    * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
    * other call. If the outer call still holds the key after `wait`, `onContended` applies, where `throw` raises
    * `LockReentrancyError`. Default `false`.
@@ -219,6 +227,7 @@ export interface ResolvedLockOptions {
   readonly signal: AbortSignal | undefined;
   readonly onContended: OnContended;
   readonly onLost: NonNullable<LockOptions['onLost']>;
+  readonly awaitRelease: boolean;
   readonly reentrant: boolean;
   readonly ignoreTransaction: boolean;
   readonly ignoreSnapshot: boolean;
@@ -243,6 +252,7 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
   signal: undefined,
   onContended: 'throw',
   onLost: 'rollback',
+  awaitRelease: true,
   reentrant: false,
   ignoreTransaction: false,
   ignoreSnapshot: false,
@@ -250,7 +260,7 @@ export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
 };
 
 /** Overrides for jobs and leaders, so that the module's defaults cannot change how long their locks are held. */
-export const UNTIL_RELEASED = { renew: true, maxHold: Infinity, minHold: 0 } as const;
+export const UNTIL_RELEASED = { renew: true, maxHold: Infinity, minHold: 0, awaitRelease: true } as const;
 
 const isTemplate = (value: unknown): boolean => typeof value === 'string' && value !== '';
 
@@ -278,6 +288,7 @@ const LOCK_RULES = {
     (value) => value === 'throw' || value === 'skip' || typeof value === 'function',
   ),
   onLost: rules.oneOf('rollback', 'report', 'throw'),
+  awaitRelease: rules.bool,
   reentrant: rules.bool,
   ignoreTransaction: rules.bool,
   ignoreSnapshot: rules.bool,
@@ -298,7 +309,7 @@ type LockRulesExcept<Name> = {
 
 export const LOCK_OPTION_NAMES = Object.keys(LOCK_RULES) as (keyof ResolvedLockOptions)[];
 
-const CALLBACK_OPTION_NAMES: readonly string[] = ['onContended', 'onLost', 'reentrant', 'enabled'];
+const CALLBACK_OPTION_NAMES: readonly string[] = ['onContended', 'onLost', 'awaitRelease', 'reentrant', 'enabled'];
 /** The option names of {@link AcquireOptions}. */
 export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !CALLBACK_OPTION_NAMES.includes(name));
 

@@ -1,31 +1,16 @@
 // An operator releases a lock on the page of one instance, while another instance holds it.
-import { afterAll, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import request from 'supertest';
 import { createLockService, LockModule, type AcquireOptions, type LockStore } from '../../../lib/index.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
 import type { LocksPage } from '../../../lib/inspector/inspector-state.js';
-import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
-import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
-import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { mongodbStore } from '../../../lib/stores/mongodb/index.js';
-import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
-import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
-import { sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
-import { hasServer } from '../../../tools/servers/binaries.mjs';
-import { EtcdServer } from '../../../tools/servers/etcd-server.js';
-import { MongodbServer } from '../../../tools/servers/mongodb-server.js';
-import { MysqlServer } from '../../../tools/servers/mysql-server.js';
-import { PostgresServer } from '../../../tools/servers/postgres-server.js';
-import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
-import { ZookeeperServer } from '../../../tools/servers/zookeeper-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { silent } from '../../support/fakes/silent-logger.js';
 import { newOwner, request as acquisition } from '../../support/stores/requests.js';
-import { SqliteBackend } from '../../support/stores/sqlite-backend.js';
 import { elapse, Gate, until } from '../../support/time.js';
+import { onEveryStore } from './every-store.js';
 import { PATIENT } from './tls-cases.js';
 
 /** Its first renewal comes long after the timeout of a test. */
@@ -34,12 +19,6 @@ const LONG = { ttl: '10m', wait: '10m' } as const;
 const SOON_MS = 7_000;
 
 const cleanUps = useCleanUps();
-
-async function started<Server extends { stop(): unknown }>(starting: Server | Promise<Server>): Promise<Server> {
-  const server = await starting;
-  afterAll(() => server.stop() as Promise<void>);
-  return server;
-}
 
 async function startPage(store: LockStore) {
   const imports = [LockModule.forRoot({ store }), LockInspectorModule.forRoot({ guard: { canActivate: () => true } })];
@@ -122,17 +101,11 @@ function onStore(name: string, create: () => LockStore): void {
   });
 }
 
-const memory = memoryStore();
-onStore('memory', () => memory);
-const { filename } = await started(new SqliteBackend());
-onStore('SQLite', () => sqliteStore({ filename, commandTimeout: PATIENT.commandTimeout }));
-if (hasServer('redis')) {
-  const urls = await Promise.all([1, 2, 3].map(async () => (await started(RedisServer.start())).url));
-  onStore('Redis', () => redisStore({ url: urls[0]!, ...PATIENT }));
-  onStore('Redlock', () => redlockStore({ urls, prefix: 'red', nodeTimeout: '20s', connectTimeout: '20s' }));
+const { redisUrl } = await onEveryStore(onStore);
 
+if (redisUrl !== undefined) {
   it('Redis does not count the waiter of a dead process', async () => {
-    const [dead, alive] = [1, 2].map(() => redisStore({ url: urls[0]!, pollInterval: '200ms', ...PATIENT }));
+    const [dead, alive] = [1, 2].map(() => redisStore({ url: redisUrl, pollInterval: '200ms', ...PATIENT }));
     cleanUps.push(() => alive!.close());
     await Promise.all([dead!.open(), alive!.open()]);
     await alive!.acquire(acquisition('key', { ttl: 60_000 }));
@@ -143,24 +116,4 @@ if (hasServer('redis')) {
     await until(async () => (await waiters()) !== 2);
     expect(await waiters()).toBe(1);
   });
-}
-if (hasServer('postgres')) {
-  const { url } = await started(PostgresServer.start());
-  onStore('PostgreSQL', () => postgresStore({ connection: url, ...PATIENT }));
-}
-if (hasServer('mysql')) {
-  const { url } = await started(MysqlServer.start());
-  onStore('MySQL', () => mysqlStore({ connection: url, ...PATIENT }));
-}
-if (hasServer('mongodb')) {
-  const { url } = await started(MongodbServer.start());
-  onStore('MongoDB', () => mongodbStore({ url, database: 'shop', ...PATIENT }));
-}
-if (hasServer('etcd')) {
-  const { url } = await started(EtcdServer.start());
-  onStore('etcd', () => etcdStore({ hosts: url, ...PATIENT }));
-}
-if (hasServer('zookeeper')) {
-  const { url } = await started(ZookeeperServer.start());
-  onStore('ZooKeeper', () => zookeeperStore({ connectionString: url, ...PATIENT }));
 }

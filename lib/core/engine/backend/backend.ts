@@ -1,3 +1,4 @@
+import { KeyMap } from '../../../utils/key-map.js';
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { throttledLog } from '../../../utils/throttled-log.js';
 import type { LockStore, StoreGuarantees } from '../../contract/index.js';
@@ -8,6 +9,8 @@ import { NamedStore } from './named-store.js';
 
 /** A lock store of the engine. Reports its opening and its warnings as events. */
 export class Backend extends NamedStore<LockStore> {
+  /** The releases in flight whose calls have returned, by key. */
+  readonly backgroundReleases = new KeyMap<Promise<void>>();
   readonly #warn = throttledLog((warning) => this.events.emit('storeWarning', { store: this.name, warning }));
 
   constructor(
@@ -24,6 +27,15 @@ export class Backend extends NamedStore<LockStore> {
   /** Returns the lease time of a lock, in ms. */
   ttlOf({ ttl }: Pick<ResolvedLockOptions, 'ttl'>): number {
     return ttl ?? this.store.defaultTtl ?? DEFAULT_TTL_MS;
+  }
+
+  noteBackgroundRelease(key: string, release: Promise<unknown>): void {
+    const releases = this.backgroundReleases;
+    const earlier = releases.get(key);
+    const all: Promise<void> = (earlier?.then(() => release) ?? release).then(() => {
+      if (releases.get(key) === all) releases.delete(key);
+    });
+    releases.set(key, all);
   }
 
   /** Formats a store failure for an error message. */

@@ -49,7 +49,7 @@ export interface LockCall extends Pick<
   readonly keys: readonly string[];
   readonly options: KeyOptions &
     Pick<ResolvedLockOptions, 'ttl' | 'reentrant' | 'onLost' | 'ignoreTransaction' | 'enabled'> &
-    Partial<Pick<ResolvedLockOptions, 'ignoreSnapshot'>>;
+    Partial<Pick<ResolvedLockOptions, 'ignoreSnapshot' | 'awaitRelease'>>;
   /**
    * Called once the call has its keys, unless it has only re-entered them. A rejection releases them and fails it.
    *
@@ -73,6 +73,11 @@ export interface BodyCall<T> extends LockCall {
 /** Returns the maximum number of concurrent holders that the options allow. */
 export function limitOf({ mode }: Pick<KeyOptions, 'mode'>): number {
   return mode?.limit ?? 1;
+}
+
+/** Whether a call waits for its release. Only the reply to that can show that the lock was held to the end. */
+export function awaitsRelease({ awaitRelease, onLost }: LockCall['options']): boolean {
+  return awaitRelease !== false || onLost === 'throw';
 }
 
 /** Returns the request for one of the keys of a call. */

@@ -20,8 +20,8 @@ export interface EngineContext {
   /** Store operations that must finish before the stores are closed. */
   readonly pending: WaitGroup;
   /**
-   * The holds whose release is in flight. Their calls have yet to return, so the shutdown waits for them. A `Set` would
-   * slow down garbage collection: see `KeyMap`.
+   * The holds whose release is in flight. The shutdown waits for them. A `Set` would slow down garbage collection: see
+   * `KeyMap`.
    */
   readonly releasing: Fifo<Hold>;
   tracer: LockTracer | undefined;

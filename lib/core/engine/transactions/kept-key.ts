@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../contract/index.js';
 import type { LockLostError } from '../../errors/index.js';
 import type { Backend } from '../backend/backend.js';
 import type { CallerTransaction } from '../calls/caller.js';
-import { limitOf, type LockCall } from '../calls/lock-request.js';
+import { awaitsRelease, limitOf, type LockCall } from '../calls/lock-request.js';
 import type { Hold } from '../holding/hold.js';
 import type { KeyQueue } from '../waiting/key-queue.js';
 import type { Waiter } from '../waiting/waiter.js';
@@ -53,6 +53,7 @@ export class KeptKey {
   #minHoldTimer: Timer | undefined;
   /** The strictest `onLost` of its calls. */
   #onLost: OnLost = 'report';
+  #awaitsRelease = false;
   #earlierLoss: LockLostError | undefined;
 
   constructor(
@@ -81,10 +82,12 @@ export class KeptKey {
   }
 
   /** Keeps the key for an exclusive call that starts. Of two holds, it keeps the one whose limits end later. */
-  keep(hold: Hold, keeper: Keeper, onLost: OnLost): void {
+  keep(hold: Hold, keeper: Keeper, options: LockCall['options']): void {
+    const { onLost } = options;
     const earlier = this.#hold;
     this.#earlierLoss = this.loss;
     if (this.#onLost === 'report' || onLost === 'throw') this.#onLost = onLost;
+    this.#awaitsRelease ||= awaitsRelease(options);
     this.addWriter(keeper);
     // A call that outlives the callback of an inner transaction must not take the key from it.
     if (!this.#keeper?.isWithin(keeper)) this.#setKeeper(keeper);
@@ -119,7 +122,8 @@ export class KeptKey {
     this.#hold = undefined;
     this.#setKeeper(undefined);
     this.serve();
-    await hold?.letGo();
+    if (this.#awaitsRelease) await hold?.letGo();
+    else hold?.backend.noteBackgroundRelease(hold.key, hold.letGo());
   }
 
   #setKeeper(keeper: Keeper | undefined): void {

@@ -141,7 +141,7 @@ export class Transaction implements Keeper {
   /** Keeps the keys of a call that starts. A permit or a reader's lock would block the transaction's later calls. */
   keep(holds: readonly Hold[], options: LockCall['options'], clock: Clock): void {
     if (limitOf(options) > 1 || options.ignoreTransaction) return;
-    for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options.onLost);
+    for (const hold of holds) this.keys.of(hold.backend, hold.key, clock).keep(hold, this, options);
   }
 
   get outermost(): Transaction {

@@ -120,6 +120,7 @@ export class Acquirer {
     let granted: { readonly lease: Lease; readonly ttl: number } | undefined;
     let polls = 0;
     let failures = 0;
+    let ownRelease = this.backend.backgroundReleases.get(this.key);
 
     while (granted === undefined && this.#isWanted()) {
       this.#wakeSignal.reset();
@@ -130,8 +131,14 @@ export class Acquirer {
           continue;
         }
         const owner = (this.#owner ??= newOwner(request.ttl));
-        const wait = this.listener.mayQueue();
+        const wait = ownRelease === undefined && this.listener.mayQueue();
         const result = await this.#attempt(owner, request, wait);
+        if (!result.acquired && ownRelease !== undefined) {
+          // The attempt may have overtaken the release of a call that has already returned.
+          await ownRelease;
+          ownRelease = undefined;
+          continue;
+        }
         if (!result.acquired) {
           failures = 0;
           this.#report({ kind: 'contended', holder: result.holder });

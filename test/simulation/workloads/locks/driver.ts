@@ -110,9 +110,9 @@ export class Driver {
   async #invoke(call: Call, { method, keys, steps }: CallPlan): Promise<string> {
     const { locks } = call.process;
     if (method === 'withLock') {
-      const { reentrant, onLost, onContended: policy } = call.options;
+      const { reentrant, onLost, awaitRelease, onContended: policy } = call.options;
       const onContended = policy === 'fallback' ? () => LockErrorCode.Contended : policy;
-      const options = { ...acquireOptions(call), reentrant, onLost, onContended };
+      const options = { ...acquireOptions(call), reentrant, onLost, awaitRelease, onContended };
       const result = await locks.withLock<string | undefined>(keys, options, (lock) =>
         this.#hold(this.#recordHolder(call, lock), steps),
       );

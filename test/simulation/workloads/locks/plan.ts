@@ -14,6 +14,7 @@ export interface CallOptions {
   readonly reentrant: boolean;
   readonly onContended: 'throw' | 'skip' | 'fallback';
   readonly onLost: 'report' | 'throw';
+  readonly awaitRelease: boolean;
   /** When the caller's signal aborts. With 0 it has aborted before the call. */
   readonly abortAfter: number;
 }
@@ -56,6 +57,7 @@ export const BASE_OPTIONS: CallOptions = {
   reentrant: false,
   onContended: 'throw',
   onLost: 'report',
+  awaitRelease: true,
   abortAfter: Infinity,
 };
 
@@ -74,6 +76,7 @@ const singleOptions = fc.constantFrom(
   ...option('maxWaiters', 0, 1, 2),
   ...option('onContended', 'skip', 'fallback'),
   ...option('onLost', 'throw', 'throw'),
+  ...option('awaitRelease', false, false),
   ...option('abortAfter', 0, 2, 100, 700),
 );
 

@@ -34,6 +34,7 @@ const options = fc.oneof(
     { minHold: '150ms' },
     { wait: 0 },
     { wait: 200 },
+    { awaitRelease: false },
     { mode: 'shared' },
     { permits: 2 },
     { ignoreTransaction: true },
