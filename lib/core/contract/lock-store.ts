@@ -70,6 +70,8 @@ export function modeOf(limit: number): LockMode {
  * @experimental It can change in any release.
  */
 export interface HolderInfo {
+  /** The owner token of an exclusive holder, if `inspect()` would report it. It saves the loser of a job that call. */
+  readonly owner?: string | undefined;
   /** The label of the holding process: its `instance` option, or its host name and process id. */
   readonly label?: string;
   /** Milliseconds until the lease ends unless it is renewed. Absent where the store has no lease. */

@@ -110,9 +110,9 @@ export class Claims {
       this.#expireAfter(request.ttl, backend, result.hold);
       return { won: true };
     }
-    // A refusal does not prove that there is a winner: the competitor may have withdrawn, for example after missing a
-    // quorum.
-    const winner = await checkedInspect(store, request.key);
+    // A refusal alone does not prove that there is a winner: the competitor may have withdrawn, for example after
+    // missing a quorum.
+    const winner = result.holder?.owner === undefined ? await checkedInspect(store, request.key) : result.holder;
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
     }

@@ -26,9 +26,10 @@ export function ownership(suite: ConformanceSuite): void {
     });
 
     test('a request for a held key is refused, and any details of the holder are correct', async (context, key, a, b) => {
-      await context.take(a, key, { label: 'host-a:17', ttl: context.longTtl });
+      const { owner } = await context.take(a, key, { label: 'host-a:17', ttl: context.longTtl });
       const result = await b.acquire(context.request(key));
       assert.ok(!result.acquired);
+      assert.equal(result.holder?.owner ?? owner, owner);
       assert.equal(result.holder?.label ?? 'host-a:17', 'host-a:17');
       assert.ok((result.holder?.remaining ?? 0) <= context.longTtl);
     });

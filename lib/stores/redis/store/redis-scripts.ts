@@ -24,10 +24,11 @@ function fenceOf(reply: unknown): bigint {
 
 export function acquireReply(reply: unknown): AcquireReply {
   if (!Array.isArray(reply)) return fenceOf(reply);
-  const [won, second, third, ahead = 0] = listOf(reply, 3);
+  const [won, second, third, ahead = 0, owner] = listOf(reply, 3);
   if (flagOf(won)) throw new Error('a refusal must begin with 0');
   const [remaining, label] = [integerOf(second), textOf(third)];
-  return { holder: { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) }, ahead: integerOf(ahead) };
+  const holder = { ...(label ? { label } : {}), ...(remaining >= 0 ? { remaining } : {}) };
+  return { holder: owner === undefined ? holder : { ...holder, owner: textOf(owner) }, ahead: integerOf(ahead) };
 }
 
 /** The fencing token if the lock was granted, otherwise the current holder and the number of earlier waiters. */
@@ -41,7 +42,7 @@ export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply 
  * KEYS: 1 lock · 2 queue · 3 fence counter
  * ARGV: 1 owner · 2 ttl in ms · 3 label · 4 queue settings · 5 present only if the caller does not wait
  * Returns: the fencing token if granted (a number, which is the cheapest reply to parse); otherwise {0, the holder's
- * remaining ms, the holder's label, the number of earlier waiters if the caller waits}.
+ * remaining ms, the holder's label, the number of earlier waiters, the exclusive holder's owner token}.
  */
 const acquireBody = `
 local me, ttl, label, settings, waits = ARGV[1], ARGV[2], ARGV[3], ARGV[4], not ARGV[5]
@@ -65,8 +66,8 @@ if owner == me or (not value and grant_next(queue, vacant(), caller)) then
   return with_outbox(tonumber(fence))
 end
 
-local ahead = waits and enqueue(queue, caller) or nil
-return with_outbox({0, redis.call('PTTL', KEYS[1]), holder_label or '', ahead})
+local ahead = waits and enqueue(queue, caller) or 0
+return with_outbox({0, redis.call('PTTL', KEYS[1]), holder_label or '', ahead, owner})
 `;
 export const acquireScript = script('acquire', acquireReply, serverTime, nextFence, lockValue, acquireBody);
 

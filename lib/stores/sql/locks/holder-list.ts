@@ -68,9 +68,9 @@ export function formatHolders(holders: readonly Holder[]): string {
  */
 export function holderOf(state: KeyRow): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
-  const { label, remaining } = state;
+  const { owner, label, remaining } = state;
   const holders = liveHolders(state);
-  if (holders[0] === undefined) return { label, remaining };
+  if (holders[0] === undefined) return { owner: state.holders === undefined ? owner : undefined, label, remaining };
   return { label: holders[0].label, remaining: Math.min(...holders.map(({ until }) => until)) - state.now };
 }
 
