@@ -32,7 +32,8 @@ interface BatchParts {
  * most nine keys and nine arguments each.
  *
  * KEYS: the keys of all calls, in order
- * ARGV: for each call, three digits (member number, key count, argument count) followed by its arguments
+ * ARGV: 1 the plan · the arguments of all calls, in order. The plan has three digits for each call: its member number,
+ * key count and argument count. `+` repeats the previous call, of which only two keys and one argument are sent anew.
  * Returns: the reply or the error of each call.
  */
 export function batchOf(members: readonly RedisScript[], parts: BatchParts = {}): BatchScript {
@@ -44,17 +45,24 @@ export function batchOf(members: readonly RedisScript[], parts: BatchParts = {})
     'local scripts = {',
     ...members.flatMap((member) => ['function(KEYS, ARGV)', sourceOf(member), 'end,']),
     `}
-local replies, key, arg = {}, 1, 1
-while ARGV[arg] do
-  local which, keys, args = string.byte(ARGV[arg], 1, 3)
-  local next_key, next_arg = key + keys - 48, arg + 1 + args - 48
-  local ok, reply = pcall(scripts[which - 48], {unpack(KEYS, key, next_key - 1)}, {unpack(ARGV, arg + 1, next_arg - 1)})
+local plan, replies, at, key, arg = ARGV[1], {}, 1, 1, 2
+local member, keys, args
+while at <= #plan do
+  local which, key_count, arg_count = string.byte(plan, at, at + 2)
+  if which == string.byte('+') then
+    keys[1], keys[2], args[1] = KEYS[key], KEYS[key + 1], ARGV[arg]
+    at, key, arg = at + 1, key + 2, arg + 1
+  else
+    local next_key, next_arg = key + key_count - 48, arg + arg_count - 48
+    member, keys, args = scripts[which - 48], {unpack(KEYS, key, next_key - 1)}, {unpack(ARGV, arg, next_arg - 1)}
+    at, key, arg = at + 3, next_key, next_arg
+  end
+  local ok, reply = pcall(member, keys, args)
   if not ok and type(reply) == 'string' then
     -- Before Redis 7, an error is a string that starts with the script's line number.
     reply = {err = string.gsub(reply, '^.-user_script:%s*%d+:%s*', '')}
   end
   replies[#replies + 1] = reply or false
-  key, arg = next_key, next_arg
 end`,
     after,
     'return replies',
@@ -63,6 +71,9 @@ end`,
 }
 
 interface BatchedCall {
+  readonly script: RedisScript;
+  readonly keys: readonly string[];
+  readonly args: readonly string[];
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -73,47 +84,80 @@ interface BatchedCall {
  */
 export class ScriptBatches {
   #calls: BatchedCall[] = [];
-  #keys: string[] = [];
-  #args: string[] = [];
   #length = 0;
-  #isCollecting = false;
-  readonly #endTurn = (): void => {
-    this.#isCollecting = false;
-    this.flush();
-  };
 
   constructor(
     private readonly script: BatchScript,
-    private readonly send: (keys: string[], args: string[]) => Promise<unknown>,
+    private readonly send: (script: RedisScript, keys: readonly string[], args: readonly string[]) => Promise<unknown>,
   ) {}
 
-  /** Adds a call to the next batch. Returns `undefined` if its script cannot be batched. */
-  add(script: RedisScript, keys: readonly string[], args: readonly string[]): Promise<unknown> | undefined {
-    const member = this.script.members.indexOf(script) + 1;
-    if (member === 0) return undefined;
-    if (!this.#isCollecting) atEndOfTurn(this.#endTurn);
-    this.#isCollecting = true;
-    this.#keys.push(...keys);
-    this.#args.push(`${member}${keys.length}${args.length}`, ...args);
+  /**
+   * Adds a call to the next batch. Returns `undefined` if its script cannot be batched.
+   *
+   * @param isIdle whether nothing else is in flight. The batch then has only the calls of the running code, such as
+   *   those of a list of keys, because waiting for others would add latency
+   */
+  add(
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    isIdle: boolean,
+  ): Promise<unknown> | undefined {
+    if (!this.script.members.includes(script)) return undefined;
+    // Not queueMicrotask(), which fake timers replace.
+    if (isIdle) void Promise.resolve().then(this.flush);
+    else if (this.#calls.length === 0) atEndOfTurn(this.flush);
     for (const { length } of args) this.#length += length;
     return new Promise((resolve, reject) => {
-      if (this.#calls.push({ resolve, reject }) === MAX_BATCH_SIZE || this.#length >= MAX_BATCH_LENGTH) this.flush();
+      const size = this.#calls.push({ script, keys, args, resolve, reject });
+      if (size === MAX_BATCH_SIZE || this.#length >= MAX_BATCH_LENGTH) this.flush();
     });
   }
 
   /** Sends the collected calls now. */
-  flush(): void {
+  readonly flush = (): void => {
     const calls = this.#calls;
-    if (calls.length === 0) return;
-    const replies = this.send(this.#keys, this.#args);
-    [this.#calls, this.#keys, this.#args, this.#length] = [[], [], [], 0];
-    replies.then(
+    const [first] = calls;
+    if (first === undefined) return;
+    this.#calls = [];
+    this.#length = 0;
+    if (calls.length === 1) {
+      this.send(first.script, first.keys, first.args).then(first.resolve, first.reject);
+      return;
+    }
+    this.#sendBatch(calls).then(
       (each) => settle(calls, each),
       (error: unknown) => {
         for (const { reject } of calls) reject(error);
       },
     );
+  };
+
+  #sendBatch(calls: readonly BatchedCall[]): Promise<unknown> {
+    const keys: string[] = [];
+    const args = [''];
+    calls.forEach((call, index) => {
+      if (repeats(call, calls[index - 1])) {
+        args[0] += '+';
+        keys.push(call.keys[0] as string, call.keys[1] as string);
+        args.push(call.args[0] as string);
+      } else {
+        args[0] += `${this.script.members.indexOf(call.script) + 1}${call.keys.length}${call.args.length}`;
+        keys.push(...call.keys);
+        args.push(...call.args);
+      }
+    });
+    return this.send(this.script, keys, args);
   }
+}
+
+/** Whether two calls differ only in their first two keys and their first argument, as those for locks mostly do. */
+function repeats({ script, keys, args }: BatchedCall, previous: BatchedCall | undefined): boolean {
+  return script === previous?.script && endAlike(keys, previous.keys, 2) && endAlike(args, previous.args, 1);
+}
+
+function endAlike(one: readonly string[], other: readonly string[], from: number): boolean {
+  return one.length === other.length && one.length >= from && one.every((each, at) => at < from || each === other[at]);
 }
 
 function settle(calls: readonly BatchedCall[], replies: unknown): void {

@@ -62,9 +62,9 @@ export class RedisConnection {
   ) {
     this.readiness = new Readiness(driver);
     this.#uncached.add(batch);
-    this.#batches = new ScriptBatches(batch, (keys, args) =>
+    this.#batches = new ScriptBatches(batch, (script, keys, args) =>
       // The connection may have closed while the calls were collected.
-      driver.ready ? this.#send(batch, keys, args) : Promise.reject(new Error('the connection was lost')),
+      driver.ready ? this.#send(script, keys, args) : Promise.reject(new Error('the connection was lost')),
     );
   }
 
@@ -219,15 +219,15 @@ export class RedisConnection {
     this.readiness.close(this.#closed);
   }
 
-  /** A lone call is not batched, because that would only add latency. In a cluster, keys are in different slots. */
+  /** In a cluster, keys are in different slots, so nothing is batched. */
   #batch(
     script: RedisScript,
     keys: readonly string[],
     args: readonly string[],
     { node, timeout = this.timeout }: CallOptions,
   ): Promise<unknown> | undefined {
-    if (this.#inFlight === 1 || this.driver.clustered || node || timeout !== this.timeout) return undefined;
-    return this.#batches.add(script, keys, args);
+    if (this.driver.clustered || node || timeout !== this.timeout) return undefined;
+    return this.#batches.add(script, keys, args, this.#inFlight === 1);
   }
 
   #sendAlone(

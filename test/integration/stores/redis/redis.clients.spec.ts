@@ -164,7 +164,7 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     await user.send('FLUSHALL');
   });
 
-  it('batches concurrent inspections, of which each claim that loses makes one', async () => {
+  it('batches concurrent inspections', async () => {
     const user = await connect(family, { url: server.url });
     const store = storeOf(user);
     await store.open();
@@ -178,8 +178,23 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
       { reason: { message: expect.stringContaining('WRONGTYPE') } },
       { status: 'fulfilled', value: undefined },
     ]);
-    // The first call is sent alone.
-    expect(String(await user.send('INFO', 'commandstats'))).toContain('cmdstat_evalsha:calls=2,');
+    expect(String(await user.send('INFO', 'commandstats'))).toContain('cmdstat_evalsha:calls=1,');
+    await user.send('FLUSHALL');
+  });
+
+  it('keeps the owner, label and ttl of each batched call, whether or not it repeats the one before', async () => {
+    const user = await connect(family, { url: server.url });
+    const store = storeOf(user);
+    await store.open();
+    const calls = ['a1', 'a1', 'b1', 'b1', 'b2', 'b2', 'a1'].map(([label, hours], index) => ({
+      key: `list:${index}`,
+      label,
+      ttl: Number(hours) * 3_600_000,
+    }));
+    const holds = await Promise.all(calls.map(({ key, ...options }) => take(store, key, options)));
+    expect(await Promise.all(calls.map(({ key }) => store.inspect(key)))).toMatchObject(
+      calls.map(({ label, ttl }, index) => ({ owner: holds[index]!.owner, label, remaining: expect.closeTo(ttl, -5) })),
+    );
     await user.send('FLUSHALL');
   });
 

@@ -136,7 +136,6 @@ describe('fencing tokens', () => {
     const future = BigInt(Date.now() + 3_600_000) * 1_000n;
     await redis.set(`{${prefix}}::fence`, String(future));
     const holds = [await take(store, key)];
-    // The first of several concurrent calls is sent alone, and the others share a batch.
     for (const calls of [3, 10]) {
       holds.push(...(await Promise.all(Array.from({ length: calls }, () => take(store, newOwner())))));
     }

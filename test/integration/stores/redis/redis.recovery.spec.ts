@@ -170,7 +170,7 @@ describe('the first call after a switchover', () => {
     for (const start of Object.values(STARTS)) processes.push(await start(30_000));
     await servers.switchover();
     for (const { store, records } of processes) {
-      // The first call is sent alone, and the others in a batch.
+      // The calls to the lock store share a batch, and that for a record is sent alone.
       await Promise.all(['next', 'second', 'third'].map((key) => take(store, key)));
       expect(await records.acquire('next', newOwner(), 'fingerprint', NEVER)).toEqual({ state: 'acquired' });
     }

@@ -437,7 +437,6 @@ describe.each([EXCLUSIVE, SHARED])('a timed-out $kind attempt that the client ma
 });
 
 describe('a batch', () => {
-  /** The first call is sent alone, and the other two are batched. */
   function releaseThree(driver: FakeDriver) {
     const locks = new RedisLocks(new RedisConnection(driver, 20, lockBatch), new RedisKeys('lock', driver), () => '');
     return { locks, released: Promise.allSettled(['a', 'b', 'c'].map((key) => locks.release(key, newOwner()))) };
@@ -448,14 +447,14 @@ describe('a batch', () => {
     const { locks, released } = releaseThree(driver);
     await Promise.allSettled([released, locks.leave('b', newOwner())]);
     // Only the batch script is sent by its source.
-    expect(driver.sent).toEqual(['evalsha', 'eval', 'evalsha']);
+    expect(driver.sent).toEqual(['eval', 'evalsha']);
   });
 
-  it.each([[[1]], [[1, 1, 1]]])('fails for every caller if its reply has another length: %j', async (replies) => {
+  it.each([[[1, 1]], [[1, 1, 1, 1]]])('fails for every caller if its reply has another length: %j', async (replies) => {
     const driver = new FakeDriver();
     driver.respond = async (call) => (call === 'eval' ? replies : 1);
     const unexpected = { reason: { message: expect.stringContaining('unexpected reply') } };
-    expect(await releaseThree(driver).released).toMatchObject([{ value: true }, unexpected, unexpected]);
+    expect(await releaseThree(driver).released).toMatchObject([unexpected, unexpected, unexpected]);
   });
 });
 
@@ -472,7 +471,10 @@ it.each<[string, FakeDriver['respond']]>([
   await locks.release('a', newOwner()).catch(() => undefined);
   driver.listeners.forEach((listener) => listener.ready());
   driver.sent.length = 0;
-  const released = Promise.allSettled([locks.release('b', newOwner()), locks.release('c', newOwner())]);
+  const first = locks.release('b', newOwner());
+  await Promise.resolve();
+  const released = Promise.allSettled([first, locks.release('c', newOwner())]);
+  await Promise.resolve();
   expect(driver.sent).toEqual(['evalsha']);
   await released;
 });
@@ -482,9 +484,8 @@ it(
   inRealTime(async () => {
     const driver = new FakeDriver();
     const locks = new RedisLocks(new RedisConnection(driver, 300, lockBatch), new RedisKeys('lock', driver), () => '');
-    driver.respond = () => Promise.resolve(1);
     const released = [locks.release('a', newOwner()), locks.release('b', newOwner())];
-    driver.respond = () => later(30, () => [1]);
+    driver.respond = () => later(30, () => [1, 1]);
     block(400);
     expect(await Promise.all(released)).toEqual([true, true]);
   }),
