@@ -25,7 +25,7 @@ export class CurrentRequest {
 
   constructor(
     readonly context: ExecutionContext,
-    private readonly outer: CurrentRequest | undefined,
+    readonly outer: CurrentRequest | undefined,
   ) {
     this.since = outer?.since ?? nextMoment();
   }

@@ -1,7 +1,6 @@
 import { Injectable, type CallHandler, type ExecutionContext, type NestInterceptor } from '@nestjs/common';
 import { AsyncResource } from 'node:async_hooks';
 import { Observable, type Subscriber } from 'rxjs';
-import { AsyncContext } from '../../utils/async-context.js';
 import { isEndless } from '../lock-metadata.js';
 import { CurrentRequest } from './current-request.js';
 import { exceptionFor } from './handler-errors.js';
@@ -64,15 +63,33 @@ export class LockInterceptor implements NestInterceptor {
 }
 
 /** One pass of a request through the interceptor. A locked handler has one before each of its other interceptors. */
-interface Pass {
-  readonly interceptor: LockInterceptor;
-  readonly outer: Pass | undefined;
-  readonly request: CurrentRequest;
+class Pass extends CurrentRequest {
+  declare readonly outer: Pass | undefined;
   readonly scope: LockScope;
   readonly relay: Relay;
+
+  constructor(
+    readonly interceptor: LockInterceptor,
+    context: ExecutionContext,
+    outer: Pass | undefined,
+    subscriber: Subscriber<unknown>,
+  ) {
+    super(context, outer);
+    this.scope = LockScope.around(context.getHandler(), outer?.scope);
+    this.relay = new Relay(subscriber, {
+      unsubscribe: whenToUnsubscribe(this.scope, context),
+      onAbandoned: () => this.abandon(),
+      release: (hasSucceeded) => {
+        this.finish(hasSucceeded);
+        return this.scope.close(hasSucceeded);
+      },
+      mapError: (error) =>
+        outer === undefined && this.state !== 'abandoned' ? exceptionFor(interceptor, context, error) : error,
+      onUndelivered: (error) => logUndelivered(interceptor, nameOf(context), error),
+    });
+  }
 }
 
-const passes = new AsyncContext<Pass>();
 /**
  * The hidden property of an `ExecutionContext` that has its latest pass. A pass refers to its context, so a `WeakMap`
  * would keep every request in memory until a major garbage collection.
@@ -86,7 +103,7 @@ function handle(
   subscriber: Subscriber<unknown>,
 ): void {
   const outer = outerPass(interceptor, context);
-  if (outer?.scope.hasLocks && outer.scope.hasInner && outer.request.state === 'abandoned') {
+  if (outer?.scope.hasLocks && outer.scope.hasInner && outer.state === 'abandoned') {
     // This is a retry after a disconnect or a timeout. Without a lock, the unsubscription would have prevented it, but
     // the relay has kept the retrying interceptor subscribed.
     const error = new Error('it was not retried, because its caller had gone');
@@ -95,28 +112,9 @@ function handle(
     return;
   }
 
-  const request = new CurrentRequest(context, outer?.request);
-  const scope = LockScope.around(context.getHandler(), outer?.scope);
-  const relay = new Relay(subscriber, {
-    unsubscribe: whenToUnsubscribe(scope, context),
-    onAbandoned: () => request.abandon(),
-    release: (hasSucceeded) => {
-      request.finish(hasSucceeded);
-      return scope.close(hasSucceeded);
-    },
-    mapError: (error) =>
-      outer === undefined && request.state !== 'abandoned' ? exceptionFor(interceptor, context, error) : error,
-    onUndelivered: (error) => logUndelivered(interceptor, nameOf(context), error),
-  });
-
-  const pass = { interceptor, outer, request, scope, relay };
+  const pass = new Pass(interceptor, context, outer, subscriber);
   Reflect.defineProperty(context, LATEST_PASS, { value: pass, configurable: true });
-  enter(pass, next);
-}
-
-/** Separate from `handle()`, whose closures outlive the pass. They must not keep `next`, which refers to the result. */
-function enter(pass: Pass, next: CallHandler): void {
-  passes.run(pass, () => pass.request.run(() => pass.scope.open(() => pass.relay.start(next.handle()))));
+  pass.run(() => pass.scope.open(() => pass.relay.start(next.handle())));
 }
 
 function whenToUnsubscribe(scope: LockScope, context: ExecutionContext): RelayOptions['unsubscribe'] {
@@ -127,14 +125,14 @@ function whenToUnsubscribe(scope: LockScope, context: ExecutionContext): RelayOp
 
 /** Returns the pass in which a new pass through `interceptor` is nested, if any. */
 function outerPass(interceptor: LockInterceptor, context: ExecutionContext): Pass | undefined {
-  const current = passes.get();
+  const current = CurrentRequest.get() as Pass | undefined;
   // An interceptor with callbacks can lose the async context.
-  const isCurrent = current?.request.context === context;
+  const isCurrent = current?.context === context;
   const nearest = isCurrent
     ? current
     : (Object.getOwnPropertyDescriptor(context, LATEST_PASS)?.value as Pass | undefined);
   // A retry takes the place of the earlier pass, even if it starts in the async context of that pass.
   for (let pass = nearest; pass !== undefined; pass = pass.outer)
-    if (pass.interceptor === interceptor && (pass.request.state !== 'active' || !isCurrent)) return pass.outer;
+    if (pass.interceptor === interceptor && (pass.state !== 'active' || !isCurrent)) return pass.outer;
   return nearest;
 }
