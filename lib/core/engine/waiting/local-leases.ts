@@ -13,7 +13,7 @@ export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
   /** The retained leases that have been lost. They only await their release, and block no caller. */
-  readonly #lost = new Set<Lease>();
+  #lost: Set<Lease> | undefined;
   #exclusive: Lease | undefined;
   /** The newest lease of readers for each ttl. Most keys never have one, so it is created for the first. */
   #newestShared: Map<number, Lease> | undefined;
@@ -26,7 +26,7 @@ export class LocalLeases {
 
   /** The number of leases, without the retained ones that have been lost. */
   get size(): number {
-    return this.#leases.size - this.#lost.size;
+    return this.#leases.size - (this.#lost?.size ?? 0);
   }
 
   /** While it exists, no exclusive request or single attempt is sent, and the key counts as taken locally. */
@@ -72,7 +72,7 @@ export class LocalLeases {
     lease.retain(duration, {
       // The store may have kept the lease for all of `minHold`, so it stays listed, and is released at that time.
       onLost: () => {
-        this.#lost.add(lease);
+        (this.#lost ??= new Set()).add(lease);
         if (this.#exclusive === lease) this.#exclusive = undefined;
         onLost();
       },
@@ -90,12 +90,12 @@ export class LocalLeases {
   remove(lease: Lease): void {
     this.#leases.get(lease)?.cancel();
     this.#leases.delete(lease);
-    this.#lost.delete(lease);
+    this.#lost?.delete(lease);
     if (this.newestShared(lease.ttl) === lease) this.#newestShared?.delete(lease.ttl);
     if (this.#exclusive === lease) this.#exclusive = undefined;
   }
 
   #active(): Lease[] {
-    return this.toArray().filter((lease) => !this.#lost.has(lease));
+    return this.toArray().filter((lease) => !this.#lost?.has(lease));
   }
 }
