@@ -10,7 +10,7 @@ import { SERVERS } from '../shared/stores.mjs';
 import { table } from '../shared/table.mjs';
 import { DEFAULT_SUITES, loadSuite, SUITES } from './suites/index.mjs';
 import { place, placement } from './support/placement.mjs';
-import { withRoundTrip } from './support/round-trip.mjs';
+import { startNetwork } from './support/round-trip.mjs';
 import { request, startWorker } from './support/worker.mjs';
 
 const names = Object.keys(SUITES).filter((name) => name !== 'against');
@@ -93,6 +93,11 @@ async function measure() {
   const folder = mkdtempSync(join(tmpdir(), 'lock-bench-'));
   onEnd(() => rmSync(folder, { recursive: true, force: true }));
   const { urls, networks } = await startServers(servers, new Set(wanted.flatMap(roundTripsOf)), processors);
+  const proxies = [...networks.values()].filter(({ roundTrip }) => roundTrip > 0);
+  for (const { roundTrip, measured } of proxies) {
+    machine[`proxy ${roundTrip}`] = `${measured.toFixed(2)} ms measured for the round trip of ${roundTrip} ms`;
+    console.log(machine[`proxy ${roundTrip}`]);
+  }
   const sqliteFile = join(folder, 'locks.sqlite');
   const common = { quick: options.quick, commit: options.against, processors, folder, sqliteFile, ...urls };
 
@@ -146,8 +151,7 @@ async function startServers(servers, roundTrips, processors) {
     urls[`${name}Url`] = process.env[variable] ?? (await start({ durable: true }));
   }
   const networks = new Map();
-  for (const roundTrip of roundTrips)
-    networks.set(roundTrip, { roundTrip, urls: await withRoundTrip(urls, roundTrip) });
+  for (const roundTrip of roundTrips) networks.set(roundTrip, await startNetwork(urls, roundTrip));
   if (processors) place(process.pid, processors.all);
   return { urls, networks };
 }
