@@ -43,7 +43,7 @@ function check({ against, only, quick, from, page, 'round-trip': roundTrips }) {
   const unknown = only?.split(',').find((name) => !names.includes(name));
   if (unknown !== undefined) return `There is no benchmark "${unknown}". There are: ${names.join(', ')}.`;
   if (roundTrips !== undefined && !/^\d+(,\d+)*$/.test(roundTrips))
-    return `--round-trip takes whole milliseconds, such as 0,2,20, not "${roundTrips}".`;
+    return `--round-trip takes whole milliseconds, such as 1,0,20, not "${roundTrips}".`;
   if (against && (only || roundTrips)) return '--against has its own scenarios: leave out --only and --round-trip.';
   if (from && only) return '--from reads all results in the file: leave out --only.';
   if (page && (against || quick)) return '--page needs publishable figures: leave out --against and --quick.';

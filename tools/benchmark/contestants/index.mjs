@@ -27,3 +27,12 @@ export async function openContestant(contestant, context) {
   const { default: open } = await import(`./${contestant.file}.mjs`);
   return open(context, contestant);
 }
+
+/** Connects a contestant through each network, so that one warm-up of its process serves them all. */
+export async function openOnEachNetwork(contestant, context) {
+  const connections = [];
+  for (const { urls } of context.networks) connections.push(await openContestant(contestant, { ...context, ...urls }));
+  return connections;
+}
+
+export const closeAll = (connections) => Promise.all(connections.map((connection) => connection.close()));

@@ -15,10 +15,10 @@ export const describeLoad = ({ processes, callers, holdMs }) =>
   `${processes} processes × ${callers} callers, held ${holdMs} ms`;
 
 /**
- * Creates a scenario in which callers in several processes request one key continuously. A turn takes an optional
- * number of permits. It fails if a call fails, or if the key had too many holders.
+ * Creates a scenario in which callers in several processes request one key continuously. A turn takes the index
+ * of a network, and optionally a number of permits. It fails if a call fails, or if the key had too many holders.
  *
- * With `arrivals` as the second argument of a turn, the callers do not wait for each other: `perSecond` calls arrive,
+ * With `arrivals` as the third argument of a turn, the callers do not wait for each other: `perSecond` calls arrive,
  * and each gives up after `waitMs`.
  *
  * @param load the `processes`, the `callers` in each, `holdMs`, and the `durationMs` of a turn. With `spreadMs`, each
@@ -36,16 +36,20 @@ export const contended = (load) =>
       return (await requestAll('run', { ...load, ...overrides, key: `hot:${randomUUID()}`, start })).flat();
     }
 
-    async function turn(permits, arrivals) {
+    async function turn(network, permits, arrivals) {
       // The queue is full only once the first calls time out.
       const measuredFrom = SETTLING_MS + (arrivals?.waitMs ?? 0);
       const durationMs = load.durationMs + (arrivals?.waitMs ?? 0);
-      const calls = await run({ permits, arrivals, durationMs });
+      const calls = await run({ network, permits, arrivals, durationMs });
       if (mostHolders(calls) > (permits ?? 1)) throw new Error(`Too many holders: ${JSON.stringify(contestant)}`);
       return summarize(calls, measuredFrom, durationMs);
     }
 
-    return { warmUp: () => run(WARM_UP), phases: [turn], stop: () => Promise.all(workers.map(stopWorker)) };
+    async function warmUp() {
+      for (const network of context.networks.keys()) await run({ ...WARM_UP, network });
+    }
+
+    return { warmUp, phases: [turn], stop: () => Promise.all(workers.map(stopWorker)) };
   };
 
 function summarize(calls, measuredFrom, durationMs) {

@@ -1,17 +1,18 @@
 // One of the processes of a contestant in contended.mjs.
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openContestant } from '../contestants/index.mjs';
+import { closeAll, openOnEachNetwork } from '../contestants/index.mjs';
 import { serve } from '../support/worker.mjs';
 
-let locks;
+let connections;
 
 async function open({ contestant, context }) {
-  locks = await openContestant(contestant, context);
+  connections = await openOnEachNetwork(contestant, context);
 }
 
 /** Returns when each call was made and held the key, in ms since `start` on the machine's monotonic clock. */
-async function run({ key, start, durationMs, processes, callers, holdMs, spreadMs = 0, permits, arrivals }) {
+async function run({ network, key, start, durationMs, processes, callers, holdMs, spreadMs = 0, permits, arrivals }) {
+  const locks = connections[network];
   const now = () => Number(process.hrtime.bigint() - start) / 1e6;
   const calls = [];
 
@@ -45,4 +46,4 @@ async function run({ key, start, durationMs, processes, callers, holdMs, spreadM
   return calls;
 }
 
-serve({ open, run, close: () => locks.close() });
+serve({ open, run, close: () => closeAll(connections) });

@@ -1,3 +1,4 @@
+import { nearestOf } from '../support/networks.mjs';
 import { request, startWorker, stopWorker } from '../support/worker.mjs';
 
 export const IN_FLIGHT = 64;
@@ -9,37 +10,42 @@ export const CONCURRENCY = { 'one caller': 1, [`${IN_FLIGHT} in flight`]: IN_FLI
  * for each batch needs thousands of single calls in addition.
  */
 const WARM_UP = [
-  { callers: IN_FLIGHT, calls: 30_000 },
-  { callers: 1, calls: 10_000 },
+  { callers: IN_FLIGHT, maxCalls: 30_000 },
+  { callers: 1, maxCalls: 10_000 },
 ];
+/** Opens the connections on a network that the warm-up does not use. */
+const CONNECT = { callers: IN_FLIGHT, maxMs: 200 };
 
 /**
  * Creates a scenario that acquires and releases free keys, first with one caller and then with many in flight.
  *
- * @param oneCallerCalls the calls in a turn with one caller
- * @param inFlightCalls the calls in a turn with many in flight
+ * @param oneCallerMs the duration of a turn with one caller
+ * @param inFlightMs the duration of a turn with many in flight
  * @param maxWarmUpMs the time limit for each step of the warm-up
  * @param serverCpu resolves to the CPU time that the server has used, in µs
  */
-export const freeKeys = ({ oneCallerCalls = 100, inFlightCalls = 16 * IN_FLIGHT, maxWarmUpMs, serverCpu } = {}) =>
+export const freeKeys = ({ oneCallerMs = 25, inFlightMs = 40, maxWarmUpMs, serverCpu } = {}) =>
   async function start(contestant, context) {
     const worker = startWorker(new URL('free-keys.worker.mjs', import.meta.url));
     await request(worker, 'open', { contestant, context });
 
-    async function turn(phase, callers, calls) {
+    const turn = (phase, callers, maxMs) => async (network) => {
       const before = await serverCpu?.();
-      const elapsedMs = await request(worker, 'run', { callers, calls });
+      const { calls, elapsedMs } = await request(worker, 'run', { network, callers, maxMs });
       const metrics = { [`${phase}Us`]: (elapsedMs * 1000) / calls };
       if (serverCpu) metrics[`${phase}ServerUs`] = ((await serverCpu()) - before) / calls;
       return metrics;
-    }
+    };
 
     return {
-      pid: worker.pid,
+      pids: [worker.pid],
       async warmUp() {
-        for (const step of WARM_UP) await request(worker, 'run', { ...step, maxMs: maxWarmUpMs });
+        const nearest = nearestOf(context);
+        for (const network of context.networks.keys())
+          if (network !== nearest) await request(worker, 'run', { ...CONNECT, network });
+        for (const step of WARM_UP) await request(worker, 'run', { ...step, network: nearest, maxMs: maxWarmUpMs });
       },
-      phases: [() => turn('oneCaller', 1, oneCallerCalls), () => turn('inFlight', IN_FLIGHT, inFlightCalls)],
+      phases: [turn('oneCaller', 1, oneCallerMs), turn('inFlight', IN_FLIGHT, inFlightMs)],
       stop: () => stopWorker(worker),
     };
   };

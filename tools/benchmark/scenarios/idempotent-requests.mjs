@@ -1,45 +1,49 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { metricOf } from '../support/comparison.mjs';
 import { PAYLOAD_KB, payloadOf } from '../support/payload.mjs';
-import { request, startWorker, stopWorker } from '../support/worker.mjs';
-import { REQUESTS_PER_TURN, sendRequests, WARM_UP_REQUESTS } from './requests.mjs';
+import { request } from '../support/worker.mjs';
+import { sendRequests, startApplications, TURNS, WARM_UP_REQUESTS, WARM_UP_TURN } from './applications.mjs';
 
 /**
- * Sends requests with new idempotency keys to a Nest application, and then repeats them. Each half is a metric: the
- * application's CPU time per request, in µs. A turn fails unless the handler runs once for each key.
+ * Sends requests with new idempotency keys to a Nest application, and then repeats them. Each half has the measures of
+ * `TURNS`. A turn fails unless the handler runs once for each key.
  */
 export async function idempotentRequests(contestant, context) {
-  const worker = startWorker(new URL('requests.worker.mjs', import.meta.url));
-  const url = await request(worker, 'listen', { contestant, context });
+  const { applications, pids, stop } = await startApplications(contestant, context);
 
-  async function turn(kB, amount = REQUESTS_PER_TURN) {
+  async function turn(application, kB, measure, load = TURNS[measure]) {
     const [prefix, body] = [randomUUID(), JSON.stringify(payloadOf(kB))];
     const metrics = {};
     for (const [step, runs] of [
-      ['first call', amount],
+      ['first call', load.amount],
       ['replay', 0],
     ]) {
       let lastKey = 0;
-      const before = await request(worker, 'cpuTime');
-      await sendRequests(url, amount, () => ({
+      const measured = await sendRequests(application, load, () => ({
         method: 'POST',
         path: '/orders',
         headers: { 'content-type': 'application/json', 'idempotency-key': `${prefix}-${(lastKey += 1)}` },
         body,
       }));
-      metrics[`${kB} kB, ${step}`] = ((await request(worker, 'cpuTime')) - before) / amount;
-      assert.equal(await request(worker, 'takeOrderCount'), runs, `${step}: the handler must run ${runs} times.`);
+      metrics[metricOf(measure, `${kB} kB, ${step}`)] = measured[measure];
+      const orderCount = await request(application.worker, 'takeOrderCount');
+      assert.equal(orderCount, runs, `${step}: the handler must run ${runs} times.`);
     }
     return metrics;
   }
 
   return {
-    pid: worker.pid,
+    pids,
     async warmUp() {
-      const amount = 2_000;
-      for (let sent = 0; sent < WARM_UP_REQUESTS; sent += 2 * amount) await turn(PAYLOAD_KB[0], amount);
+      for (const application of applications) {
+        for (let sent = 0; sent < WARM_UP_REQUESTS; sent += 2 * WARM_UP_TURN.amount)
+          await turn(application, PAYLOAD_KB[0], 'cpu', WARM_UP_TURN);
+      }
     },
-    phases: PAYLOAD_KB.map((kB) => () => turn(kB)),
-    stop: () => stopWorker(worker),
+    phases: Object.keys(TURNS).flatMap((measure) =>
+      PAYLOAD_KB.map((kB) => (network) => turn(applications[network], kB, measure)),
+    ),
+    stop,
   };
 }

@@ -3,6 +3,7 @@
 import { Body, Controller, Dependencies, Get, Module, Param, Post, UseInterceptors } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { cpuTime } from '../support/cpu-time.mjs';
 import { decorate } from '../support/decorate.mjs';
 import { serve } from '../support/worker.mjs';
 
@@ -70,12 +71,6 @@ async function listen({ contestant, context }) {
   return app.getUrl();
 }
 
-/** Returns the µs that all threads have used, including those of the garbage collector. */
-async function cpuTime() {
-  const { user, system } = process.cpuUsage();
-  return user + system;
-}
-
 /** Returns how often `create()` has run since the last call. */
 async function takeOrderCount() {
   const count = orderCount;
@@ -83,4 +78,4 @@ async function takeOrderCount() {
   return count;
 }
 
-serve({ listen, cpuTime, takeOrderCount, close: () => app.close() });
+serve({ listen, cpuTime: async () => cpuTime(), takeOrderCount, close: () => app.close() });

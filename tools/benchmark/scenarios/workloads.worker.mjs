@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openContestant } from '../contestants/index.mjs';
+import { closeAll, openOnEachNetwork } from '../contestants/index.mjs';
+import { cpuTime } from '../support/cpu-time.mjs';
 import { payloadOf } from '../support/payload.mjs';
 import { serve } from '../support/worker.mjs';
 
+/** Each is a list with a connection for each network. */
 const instances = [];
 /** Records outlive a process, whose ID can be reused. */
 const PROCESS = randomBytes(4).toString('hex');
@@ -92,19 +94,21 @@ const WORKLOADS = {
 const prepared = new Map();
 
 async function open({ contestant, context, instances: count }) {
-  while (instances.length < count) instances.push(await openContestant(contestant, context));
+  while (instances.length < count) instances.push(await openOnEachNetwork(contestant, context));
 }
 
 async function check(load) {
-  prepared.set(load.label, WORKLOADS[load.workload](instances, load));
-  await prepared.get(load.label).check?.();
+  const connectionsOn = (network) => instances.map((connections) => connections[network]);
+  const byNetwork = repeat(instances[0].length, (network) => WORKLOADS[load.workload](connectionsOn(network), load));
+  prepared.set(load.label, byNetwork);
+  for (const workload of byNetwork) await workload.check?.();
 }
 
-async function run({ label, callers = 1, durationMs }) {
-  const { steps } = prepared.get(label);
+async function run({ label, network, callers = 1, durationMs }) {
+  const { steps } = prepared.get(label)[network];
   const end = performance.now() + durationMs / steps.length;
   const keys = [];
-  const metrics = {};
+  const results = [];
   for (const step of steps) {
     let [calls, runs] = [0, 0];
     const body = async () => void (runs += 1);
@@ -115,13 +119,13 @@ async function run({ label, callers = 1, durationMs }) {
         await step.call(keys[calls++], body);
       }
     }
-    const start = performance.now();
+    const [start, cpuBefore] = [performance.now(), cpuTime()];
     await Promise.all(repeat(callers, callRepeatedly));
-    const metric = step.name ? `${label}, ${step.name}` : label;
-    metrics[metric] = ((performance.now() - start) * 1000) / calls;
-    assert.equal(runs, step.runs * calls, `${metric}: ${calls} calls have run their callbacks ${runs} times.`);
+    const row = step.name ? `${label}, ${step.name}` : label;
+    results.push({ row, calls, runs, elapsedUs: (performance.now() - start) * 1000, cpuUs: cpuTime() - cpuBefore });
+    assert.equal(runs, step.runs * calls, `${row}: ${calls} calls have run their callbacks ${runs} times.`);
   }
-  return metrics;
+  return results;
 }
 
-serve({ open, check, run, close: () => Promise.all(instances.map((instance) => instance.close())) });
+serve({ open, check, run, close: () => closeAll(instances.flat()) });

@@ -5,6 +5,7 @@ import { contended, HOT_KEY } from '../scenarios/contended.mjs';
 import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
 import { heap } from '../scenarios/heap.mjs';
 import { requests } from '../scenarios/requests.mjs';
+import { metricOf } from '../support/comparison.mjs';
 import { number, times } from '../support/format.mjs';
 import { geomean, ratioOf } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';
@@ -31,12 +32,12 @@ const COMPARISONS = [
     ],
   },
   {
-    scenario: requests(['service', 'handler']),
+    scenario: requests(['service', 'handler'], ['cpu']),
     // The CPU time of a request varies most between processes.
     plan: { trials: 12, rounds: 22 },
     rows: [
-      { label: 'locked service, µs of CPU', metric: 'service', verdicts: TIME },
-      { label: 'locked handler, µs of CPU', metric: 'handler', verdicts: TIME },
+      { label: 'locked service, µs of CPU', metric: metricOf('cpu', 'service'), verdicts: TIME },
+      { label: 'locked handler, µs of CPU', metric: metricOf('cpu', 'handler'), verdicts: TIME },
     ],
   },
   {
@@ -63,7 +64,8 @@ export async function run(context) {
   const contestants = { before: ours('redis', { build }), after: ours('redis') };
   const results = [];
   for (const { scenario, plan, rows } of COMPARISONS) {
-    const { before, after } = await runTrials(scenario, contestants, context, plan);
+    const [{ samples }] = await runTrials(scenario, contestants, context, plan);
+    const { before, after } = samples;
     results.push(...rows.map((row) => ({ ...row, before: before[row.metric], after: after[row.metric] })));
   }
   return { commit: context.commit, rows: results };

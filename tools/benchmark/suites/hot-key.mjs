@@ -7,24 +7,16 @@ import { runTrials } from '../support/trials.mjs';
 export const title = 'Redis: one hot key, compared with other libraries';
 
 const BASELINE = 'redis-semaphore';
-const OURS = {
+const CONTESTANTS = {
   ours: ours('redis'),
   'ours, handOff.max: 0': ours('redis', { moduleOptions: { handOff: { max: 0 } } }),
+  ...PEERS,
 };
-const ON_LOOPBACK = { ...OURS, ...PEERS };
-/** All peers poll, so one represents them on a network. */
-const ON_A_NETWORK = { ...OURS, [BASELINE]: PEERS[BASELINE] };
 
-export async function run(context) {
+export function run(context) {
   // One long turn, because the end of a turn cuts off the longest waits of polling callers.
   const scenario = contended({ ...HOT_KEY, durationMs: context.quick ? 300 : 2_000 });
-  const networks = [];
-  for (const { roundTrip, urls } of context.networks) {
-    const contestants = roundTrip === 0 ? ON_LOOPBACK : ON_A_NETWORK;
-    const samples = await runTrials(scenario, contestants, { ...context, ...urls }, { trials: 3, rounds: 1 });
-    networks.push({ roundTrip, samples });
-  }
-  return networks;
+  return runTrials(scenario, CONTESTANTS, context, { trials: 3, rounds: 1 });
 }
 
 export const print = (networks, render) =>

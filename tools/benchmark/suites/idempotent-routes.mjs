@@ -1,6 +1,6 @@
 import { NODE_IDEMPOTENCY, OURS_IDEMPOTENCY } from '../contestants/index.mjs';
+import { HEADINGS } from '../scenarios/applications.mjs';
 import { idempotentRequests } from '../scenarios/idempotent-requests.mjs';
-import { CONNECTIONS } from '../scenarios/requests.mjs';
 import { printComparison } from '../support/comparison.mjs';
 import { runTrials } from '../support/trials.mjs';
 
@@ -10,5 +10,7 @@ const CONTESTANTS = { ours: OURS_IDEMPOTENCY, '@node-idempotency/nestjs': NODE_I
 
 export const run = (context) => runTrials(idempotentRequests, CONTESTANTS, context, { trials: 3, rounds: 3 });
 
-export const print = (samples, render) =>
-  printComparison(`CPU per request, ${CONNECTIONS} connections`, samples, render);
+export const print = (networks, render) =>
+  Object.entries(HEADINGS)
+    .map(([measure, heading]) => printComparison({ heading, measure }, networks, render))
+    .join('\n\n');

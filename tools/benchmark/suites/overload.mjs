@@ -1,7 +1,7 @@
 import { ours, PEERS } from '../contestants/index.mjs';
 import { contended } from '../scenarios/contended.mjs';
-import { ms, rates, runsOf } from '../support/format.mjs';
-import { median } from '../support/statistics.mjs';
+import { ms } from '../support/format.mjs';
+import { byNetwork } from '../support/networks.mjs';
 
 export const title = 'One key at ten times its capacity';
 
@@ -9,8 +9,6 @@ const LOAD = { processes: 3, callers: 10, holdMs: 20 };
 const OVERLOAD = 10;
 const WAIT_MS = 1_000;
 const PERMITS = 2;
-/** The runs at capacity, and again under overload. Each has a new key. */
-const RUNS = 3;
 const ROWS = [
   ...[undefined, PERMITS].flatMap((permits) => [
     { name: 'redis-semaphore', contestant: PEERS['redis-semaphore'], permits },
@@ -25,23 +23,19 @@ const ROWS = [
 
 export async function run(context) {
   const start = contended({ ...LOAD, durationMs: context.quick ? 500 : 2_000 });
-  const runs = context.quick ? 1 : RUNS;
   const rows = [];
   for (const { name, contestant, permits } of ROWS) {
-    for (const { roundTrip, urls } of context.networks) {
-      const runner = await start(contestant, { ...context, ...urls });
-      await runner.warmUp();
-      const [turn] = runner.phases;
-      const capacity = [];
-      while (capacity.length < runs) capacity.push((await turn(permits)).rate);
-      const arrivals = { perSecond: OVERLOAD * median(capacity), waitMs: WAIT_MS };
-      const overloaded = [];
-      while (overloaded.length < runs) overloaded.push((await turn(permits, arrivals)).rate);
-      await runner.stop();
+    const runner = await start(contestant, context);
+    await runner.warmUp();
+    const [turn] = runner.phases;
+    for (const [network, { roundTrip }] of context.networks.entries()) {
+      const { rate: capacity } = await turn(network, permits);
+      const { rate: overloaded } = await turn(network, permits, { perSecond: OVERLOAD * capacity, waitMs: WAIT_MS });
       rows.push({ name, permits, roundTrip, capacity, overloaded });
     }
+    await runner.stop();
   }
-  return rows;
+  return byNetwork(rows, context);
 }
 
 export const print = (rows, render) =>
@@ -50,14 +44,14 @@ export const print = (rows, render) =>
       `${LOAD.processes} processes, held ${LOAD.holdMs} ms`,
       'lock',
       'round trip',
-      `capacity, holds/s (${runsOf(rows[0].capacity)})`,
-      `at ${OVERLOAD} × capacity, holds/s (${runsOf(rows[0].overloaded)})`,
+      'capacity, holds/s',
+      `at ${OVERLOAD} × capacity, holds/s`,
     ],
     rows.map(({ name, permits, roundTrip, capacity, overloaded }) => [
       name,
       permits ? `${permits} permits` : 'mutex',
       ms(roundTrip),
-      rates(capacity),
-      rates(overloaded),
+      Math.round(capacity),
+      Math.round(overloaded),
     ]),
   );

@@ -17,4 +17,4 @@ const LOADS = [false, true].flatMap((oneByOne) =>
 
 export const run = (context) => runTrials(workloads(LOADS), CONTESTANTS, context, PLAN);
 
-export const print = (samples, render) => printComparison('time for all readers', samples, render);
+export const print = (networks, render) => printComparison({ heading: 'time for all readers' }, networks, render);

@@ -13,4 +13,4 @@ const LOADS = Object.entries(CONCURRENCY).flatMap(([name, callers]) =>
 
 export const run = (context) => runTrials(workloads(LOADS), CONTESTANTS, context, PLAN);
 
-export const print = (samples, render) => printComparison('time per call', samples, render);
+export const print = (networks, render) => printComparison({ heading: 'time per call' }, networks, render);

@@ -1,6 +1,7 @@
 import { bare, ours } from '../contestants/index.mjs';
 import { freeKeys, IN_FLIGHT } from '../scenarios/free-keys.mjs';
-import { ratio, us } from '../support/format.mjs';
+import { ratio, roundTripOf, us } from '../support/format.mjs';
+import { byNetwork, contextOf } from '../support/networks.mjs';
 import { median } from '../support/statistics.mjs';
 import { runTrials } from '../support/trials.mjs';
 
@@ -9,7 +10,7 @@ export const title = 'Other stores: free keys, compared with bare commands';
 /** A complete warm-up would take minutes on the stores that wait for a disk. */
 const maxWarmUpMs = 1_500;
 const FAST = freeKeys({ maxWarmUpMs });
-const SLOW = freeKeys({ maxWarmUpMs, oneCallerCalls: 30, inFlightCalls: 4 * IN_FLIGHT });
+const SLOW = freeKeys({ maxWarmUpMs, oneCallerMs: 50, inFlightMs: 120 });
 const SCENARIOS = {
   redlock: FAST,
   postgres: SLOW,
@@ -21,20 +22,22 @@ const SCENARIOS = {
 };
 
 export async function run(context) {
-  const stores = {};
+  const rows = [];
   for (const [store, scenario] of Object.entries(SCENARIOS)) {
     const contestants = { bare: bare(store), ours: ours(store) };
-    stores[store] = await runTrials(scenario, contestants, context, { trials: 3, rounds: 5 });
+    const networks = await runTrials(scenario, contestants, contextOf(store, context), { trials: 3, rounds: 4 });
+    rows.push(...networks.map((network) => ({ store, ...network })));
   }
-  return stores;
+  return byNetwork(rows, context);
 }
 
-export function print(stores, render) {
+export function print(rows, render) {
   const table = (heading, metric) =>
     render(
-      [`${heading}, time per lock`, 'ours', 'bare commands', 'ratio'],
-      Object.entries(stores).map(([store, samples]) => [
+      [`${heading}, time per lock`, 'round trip', 'ours', 'bare commands', 'ratio'],
+      rows.map(({ store, roundTrip, samples }) => [
         store,
+        roundTripOf(roundTrip),
         us(median(samples.ours[metric])),
         us(median(samples.bare[metric])),
         ratio(samples.ours[metric], samples.bare[metric]),

@@ -25,5 +25,5 @@ export async function run(context) {
 
 export const print = (stores, render) =>
   Object.entries(stores)
-    .map(([store, samples]) => printComparison(`${store}, time per transaction`, samples, render))
+    .map(([store, networks]) => printComparison({ heading: `${store}, time per transaction` }, networks, render))
     .join('\n\n');

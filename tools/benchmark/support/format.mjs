@@ -3,6 +3,7 @@ import { median, medianRatioOf } from './statistics.mjs';
 export const number = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 }).format;
 export const us = (value) => `${number(value)} µs`;
 export const ms = (value) => `${number(value)} ms`;
+export const roundTripOf = (value) => (value === null ? 'none' : ms(value));
 export const mb = (bytes) => `${(bytes / 2 ** 20).toFixed(1)} MB`;
 
 export const times = ({ estimate, low, high }) => `${estimate.toFixed(2)} × (${low.toFixed(2)}–${high.toFixed(2)})`;
