@@ -21,11 +21,15 @@ const STORE_OPTIONS = {
  *
  * @param build the folder of another commit's build; the default is the working tree
  * @param moduleOptions options that differ from the defaults
+ * @param storeOptions the same for the store
  */
-export async function nestModule(context, { store, build, moduleOptions }) {
+export async function nestModule(context, { store, build, moduleOptions, storeOptions }) {
   const { LockModule } = await importLibrary('', build);
   const { [`${store}Store`]: createStore } = await importLibrary(`/${store}`, build);
-  return LockModule.forRoot({ store: createStore(STORE_OPTIONS[store](context)), ...moduleOptions });
+  return LockModule.forRoot({
+    store: createStore({ ...STORE_OPTIONS[store](context), ...storeOptions }),
+    ...moduleOptions,
+  });
 }
 
 /** Creates the decorator that locks a method by its parameter `id`. */

@@ -34,7 +34,8 @@ async function run({ network, key, start, durationMs, processes, callers, holdMs
     const interval = (1000 * processes) / perSecond;
     const started = [];
     for (let called = 0; called < durationMs; called += interval) {
-      if (called > now()) await sleep(called - now());
+      const early = called - now();
+      if (early > 0) await sleep(early);
       const call = locks.withLock(key, () => hold(called), { wait: waitMs, permits });
       started.push(call.catch((error) => locks.isTimeout(error) || Promise.reject(error)));
     }

@@ -8,7 +8,8 @@ import { runTrials } from '../support/trials.mjs';
 
 export const title = 'Redis: the ticks of jobs, compared with bare commands';
 
-const CONTESTANTS = { ours: ours('redis'), 'bare commands': bare('redis') };
+/** The benchmark's Redis keeps nothing on disk. */
+const CONTESTANTS = { ours: ours('redis', { storeOptions: { allowDataLoss: true } }), 'bare commands': bare('redis') };
 const INSTANCES = 3;
 const KINDS = {
   'on one instance': {},
