@@ -1,12 +1,14 @@
 // The application's side of a lock in a transaction, which ours shares with the bare commands.
+export const DRIVERS = { postgres: 'pg', mysql: 'mysql2/promise' };
+
 const POOLS = {
   async postgres({ postgresUrl }) {
-    const { default: pg } = await import('pg');
+    const { default: pg } = await import(DRIVERS.postgres);
     const pool = new pg.Pool({ connectionString: postgresUrl });
     return { pool, connect: () => pool.connect() };
   },
   async mysql({ mysqlUrl }) {
-    const { default: mysql } = await import('mysql2/promise');
+    const { default: mysql } = await import(DRIVERS.mysql);
     const pool = mysql.createPool(mysqlUrl);
     // The default of PostgreSQL, and what a transaction with several locks needs.
     pool.on('connection', (connection) => connection.query('SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED'));
