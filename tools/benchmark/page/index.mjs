@@ -41,20 +41,33 @@ export async function writePage(run, docs) {
   writeFileSync(page, text);
 }
 
-/** Replaces some results of a complete run. `reruns` records where each of them was measured. */
-function withRerun(complete, { machine, busy, results }) {
-  const reruns = Object.fromEntries(Object.keys(results).map((name) => [name, { machine, busy }]));
-  return { ...complete, results: { ...complete.results, ...results }, reruns: { ...complete.reruns, ...reruns } };
+/**
+ * Replaces some results of a complete run. `reruns` records where each of them was measured. When nothing is left of the
+ * complete run, the latest one takes its place.
+ */
+function withRerun(complete, run) {
+  const { machine, busy } = run;
+  const names = Object.keys(run.results);
+  const results = { ...complete.results, ...run.results };
+  const reruns = { ...complete.reruns, ...Object.fromEntries(names.map((name) => [name, { machine, busy }])) };
+  if (DEFAULT_SUITES.some((name) => !(name in reruns))) return { ...complete, results, reruns };
+  for (const name of names) delete reruns[name];
+  return { ...run, results, reruns };
 }
 
-/** Names the machine of the complete run, and of each later run what differs from it. */
+/** Names the machine of the complete run, and of each other run what differs from it. */
 function describeRuns({ machine, busy, reruns = {} }) {
   const warning = (isBusy) => (isBusy ? ' **The machine was busy during this run.**' : '');
-  const later = Object.entries(reruns).map(([name, rerun]) => {
+  function describe(name) {
+    const rerun = reruns[name];
     const changes = Object.keys(rerun.machine).filter((part) => rerun.machine[part] !== machine[part]);
     const setUp = changes.length === 0 ? 'the same set-up' : changes.map((part) => rerun.machine[part]).join(' · ');
-    return `The suite \`${name}\` was run separately, with ${setUp}.${warning(rerun.busy)}`;
-  });
+    return `${setUp}.${warning(rerun.busy)}`;
+  }
+  const later = Array.from(
+    Map.groupBy(Object.keys(reruns), describe),
+    ([setUp, names]) => `Run separately: ${names.map((name) => `\`${name}\``).join(', ')}, with ${setUp}`,
+  );
   return [`${Object.values(machine).join(' · ')}.${warning(busy)}`, ...later].join('\n\n');
 }
 
