@@ -16,6 +16,7 @@ const OTHER_LIBRARIES = {
 const CONTESTANTS = {
   [BASELINE]: bare('redis'),
   ours: ours('redis'),
+  'ours, awaitRelease: false': ours('redis', { moduleOptions: { awaitRelease: false } }),
   ...OTHER_LIBRARIES,
 };
 
