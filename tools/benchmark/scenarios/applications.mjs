@@ -13,8 +13,9 @@ export const HEADINGS = {
   cpu: `CPU per request, ${CONNECTIONS} connections`,
 };
 /** For all routes together. They share most of their code, whose CPU time settles after about 25,000 requests. */
-export const WARM_UP_REQUESTS = 28_000;
-export const WARM_UP_TURN = { connections: CONNECTIONS, amount: 2_000 };
+const WARM_UP_REQUESTS = 28_000;
+const MAX_WARM_UP_MS = 25_000;
+const WARM_UP_TURN = { connections: CONNECTIONS, amount: 1_000 };
 /** autocannon finishes only when it takes a sample, by default once a second. */
 const SAMPLE_INTERVAL_MS = 5;
 
@@ -31,6 +32,15 @@ export async function startApplications(contestant, context) {
     pids: applications.map(({ worker }) => worker.pid),
     stop: () => Promise.all(applications.map(({ worker }) => stopWorker(worker))),
   };
+}
+
+/** @param send `(application, load)` takes `turns` turns with that load */
+export async function warmUp(applications, turns, send) {
+  for (const application of applications) {
+    const end = performance.now() + MAX_WARM_UP_MS;
+    for (let sent = 0; sent < WARM_UP_REQUESTS && performance.now() < end; sent += turns * WARM_UP_TURN.amount)
+      await send(application, WARM_UP_TURN);
+  }
 }
 
 /**

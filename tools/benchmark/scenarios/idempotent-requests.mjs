@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { metricOf } from '../support/comparison.mjs';
 import { PAYLOAD_KB, payloadOf } from '../support/payload.mjs';
 import { request } from '../support/worker.mjs';
-import { sendRequests, startApplications, TURNS, WARM_UP_REQUESTS, WARM_UP_TURN } from './applications.mjs';
+import { sendRequests, startApplications, TURNS, warmUp } from './applications.mjs';
 
 /**
  * Sends requests with new idempotency keys to a Nest application, and then repeats them. Each half has the measures of
@@ -35,12 +35,7 @@ export async function idempotentRequests(contestant, context) {
 
   return {
     pids,
-    async warmUp() {
-      for (const application of applications) {
-        for (let sent = 0; sent < WARM_UP_REQUESTS; sent += 2 * WARM_UP_TURN.amount)
-          await turn(application, PAYLOAD_KB[0], 'cpu', WARM_UP_TURN);
-      }
-    },
+    warmUp: () => warmUp(applications, 2, (application, load) => turn(application, PAYLOAD_KB[0], 'cpu', load)),
     phases: Object.keys(TURNS).flatMap((measure) =>
       PAYLOAD_KB.map((kB) => (network) => turn(applications[network], kB, measure)),
     ),

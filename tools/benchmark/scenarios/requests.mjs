@@ -1,5 +1,5 @@
 import { metricOf } from '../support/comparison.mjs';
-import { sendRequests, startApplications, TURNS, WARM_UP_REQUESTS, WARM_UP_TURN } from './applications.mjs';
+import { sendRequests, startApplications, TURNS, warmUp } from './applications.mjs';
 
 /** Each request is for another order, so none waits for a lock. */
 let lastOrder = 0;
@@ -20,14 +20,15 @@ export const requests = (routes, measures = Object.keys(TURNS)) =>
       [metricOf(measure, route)]: (await send(applications[network], route, TURNS[measure]))[measure],
     });
 
-    async function warmUp() {
-      for (const application of applications) {
-        // The routes alternate, so that V8 compiles their shared code for all of them.
-        for (let sent = 0; sent < WARM_UP_REQUESTS; sent += WARM_UP_TURN.amount * routes.length) {
-          for (const route of routes) await send(application, route, WARM_UP_TURN);
-        }
-      }
+    /** The routes alternate, so that V8 compiles their shared code for all of them. */
+    async function sendToAll(application, load) {
+      for (const route of routes) await send(application, route, load);
     }
 
-    return { pids, warmUp, phases: measures.flatMap((measure) => routes.map((route) => turn(measure, route))), stop };
+    return {
+      pids,
+      warmUp: () => warmUp(applications, routes.length, sendToAll),
+      phases: measures.flatMap((measure) => routes.map((route) => turn(measure, route))),
+      stop,
+    };
   };

@@ -2,7 +2,7 @@ import { metricOf } from '../support/comparison.mjs';
 import { nearestOf } from '../support/networks.mjs';
 import { request, startWorker, stopWorker } from '../support/worker.mjs';
 
-export const PLAN = { trials: 3, rounds: 4 };
+export const PLAN = { trials: 3, rounds: 3 };
 
 /** A turn has a duration instead of a number of calls, so that a slow feature does not lengthen the run. */
 const TURN_MS = 100;

@@ -12,7 +12,7 @@ const CONTESTANTS = { 'no lock': null, murlock: PEERS.murlock, ours: ours('redis
 const ROUTES = { service: 'service', intercepted: 'service + interceptor', handler: 'handler' };
 
 export const run = (context) =>
-  runTrials(requests(Object.keys(ROUTES)), CONTESTANTS, context, { trials: 5, rounds: 8 });
+  runTrials(requests(Object.keys(ROUTES)), CONTESTANTS, context, { trials: 3, rounds: 8 });
 
 export function print(networks, render) {
   const table = ([measure, heading]) =>

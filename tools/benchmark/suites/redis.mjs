@@ -22,8 +22,8 @@ const CONTESTANTS = {
 
 export async function run(context) {
   const client = new Redis(context.redisUrl);
-  const scenario = freeKeys({ serverCpu: () => cpuTime(client) });
-  const networks = await runTrials(scenario, CONTESTANTS, context, { trials: 5, rounds: 10 });
+  const scenario = freeKeys({ maxWarmUpMs: 15_000, serverCpu: () => cpuTime(client) });
+  const networks = await runTrials(scenario, CONTESTANTS, context, { trials: 3, rounds: 14 });
   await client.quit();
   return networks;
 }

@@ -25,7 +25,7 @@ export async function run(context) {
   const rows = [];
   for (const [store, scenario] of Object.entries(SCENARIOS)) {
     const contestants = { bare: bare(store), ours: ours(store) };
-    const networks = await runTrials(scenario, contestants, contextOf(store, context), { trials: 3, rounds: 4 });
+    const networks = await runTrials(scenario, contestants, contextOf(store, context), { trials: 3, rounds: 3 });
     rows.push(...networks.map((network) => ({ store, ...network })));
   }
   return byNetwork(rows, context);
