@@ -13,7 +13,7 @@ export default async function (context, { store }) {
   return {
     withLock: (keys, body) =>
       inTransaction(async (tx) => {
-        for (const key of keys) await lockInTransaction(tx, key);
+        await lockInTransaction(tx, keys);
         return body();
       }),
     runOnce: (key, payload, body) => inTransaction(async (tx) => (await onceInTransaction(tx, key, body)).result),
