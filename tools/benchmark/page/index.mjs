@@ -42,8 +42,8 @@ export async function writePage(run, docs) {
 }
 
 /**
- * Replaces some results of a complete run. `reruns` records where each of them was measured. When nothing is left of the
- * complete run, the latest one takes its place.
+ * Replaces some results of a complete run. `reruns` records where each of them was measured. When nothing is left of
+ * the complete run, the latest one takes its place.
  */
 function withRerun(complete, run) {
   const { machine, busy } = run;
