@@ -88,6 +88,15 @@ it('release() still waits for its result', async () => {
   await locks.close();
 });
 
+it('a job still waits', async () => {
+  const locks = await start(BACKGROUND);
+  const job = { tick: new Date(), withoutOverlapping: true };
+  const call = fleet.track(locks.runJob('report', job, () => 'ran'));
+  await fleet.clock.advance(2 * RELEASE_MS);
+  expect(call).toEqual({ value: 'ran', settledAt: RELEASE_MS });
+  await locks.close();
+});
+
 describe('the next call of the same process', () => {
   it.each([
     ['a lock', {}, {}],
