@@ -15,3 +15,7 @@ export function keyHash(key: string): Buffer {
 export function readableKey(key: string): string {
   return key.replaceAll('\0', '\u{FFFD}').slice(0, 1_000);
 }
+
+/** {@link keyHash} and {@link readableKey} in hexadecimal, which is safe to inline in SQL. */
+export const hexHash = (key: string): string => keyHash(key).toString('hex');
+export const hexText = (key: string): string => Buffer.from(readableKey(key)).toString('hex');

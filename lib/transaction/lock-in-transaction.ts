@@ -1,13 +1,12 @@
-import { setImmediate } from 'node:timers';
 import { isLockError, LockErrorCode, type LockError } from '../core/errors/index.js';
-import { canonicalKey, checkKey } from '../core/keys/index.js';
+import { canonicalKey, checkKeys } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
 import { saysTransactionEnded } from '../sql-access/library-errors.js';
 import { mysqlTransactionLock } from './mysql-transaction-lock.js';
 import { postgresTransactionLock } from './postgres-transaction-lock.js';
 import { ended, explainFullLockTable, explainTableError, interrupted, unavailable } from './transaction-errors.js';
-import { TransactionLock, type TransactionLockDialect } from './transaction-lock.js';
+import { TransactionLock, type Extras, type TransactionLockDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
@@ -16,12 +15,12 @@ import {
 
 /** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {
-  /** The locked key, with its UUIDs and ObjectIds in lower case. */
+  /** The locked key, with its UUIDs and ObjectIds in lower case. For a list, all, sorted and joined with `, `. */
   readonly key: string;
   /**
    * A token for fencing writes outside the database, or `undefined` without `fencing: true`. It is greater than that of
    * every earlier holder of the key with the same `table`, even one that rolled back. It is not comparable with the
-   * tokens of a store.
+   * tokens of a store. A list has one token, which holds for each of its keys.
    */
   readonly fencingToken: bigint | undefined;
 }
@@ -32,7 +31,7 @@ export interface TransactionHold {
  */
 export function lockInTransaction(
   tx: SqlClient,
-  key: string,
+  key: string | readonly string[],
   options: TransactionLockOptions & { readonly fencing: true },
 ): Promise<TransactionHold & { readonly fencingToken: bigint }>;
 /**
@@ -66,7 +65,8 @@ export function lockInTransaction(
  *
  * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
  *   passes to its transaction callback
- * @param key the key to lock, compared byte by byte, apart from the case of UUIDs and ObjectIds
+ * @param key the key to lock, compared byte by byte, apart from the case of UUIDs and ObjectIds. A list is locked in
+ *   sorted order, with one `wait`. If it fails, some of its keys may stay locked until the transaction ends
  * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
  *   usable
  * @throws LockTransactionError when the transaction is a deadlock victim, has an old snapshot or cannot continue;
@@ -76,20 +76,21 @@ export function lockInTransaction(
  * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing, lacks a
  *   column or a privilege, is not InnoDB, or has row-level security; roll back, because on MySQL and MariaDB the key
  *   may stay locked until then. Nothing checks the tables at start-up
- * @throws LockKeyError when the key is not a well-formed string of 1 to 2,048 characters
+ * @throws LockKeyError when a key is not a well-formed string of 1 to 2,048 characters, or a list is empty or has
+ *   more than 1,000 keys
  */
 export function lockInTransaction(
   tx: SqlClient,
-  key: string,
+  key: string | readonly string[],
   options?: TransactionLockOptions,
 ): Promise<TransactionHold>;
 export async function lockInTransaction(
   tx: SqlClient,
-  key: string,
+  key: string | readonly string[],
   options: TransactionLockOptions = {},
 ): Promise<TransactionHold> {
   const callSite = 'lockInTransaction()';
-  key = canonicalKey(checkKey(key, callSite));
+  const keys = [...new Set(checkKeys(key, callSite).map((each) => canonicalKey(each)))].sort();
   const session = transactionOf(tx, callSite);
   if (session.dialect === 'sqlite') {
     throw optionError(
@@ -97,43 +98,29 @@ export async function lockInTransaction(
       'tx is a transaction of SQLite, which locks the whole file and no single key. Put @DistributedLock() or withLock() around the whole transaction instead, with one key for all transactions that share a connection, as those of TypeORM do',
     );
   }
-  const fencingToken = await lockInSession(session, key, readTransactionOptions(options, session, callSite));
-  return { key, fencingToken };
+  const fencingToken = await lockInSession(session, keys, readTransactionOptions(options, session, callSite));
+  return { key: keys.join(', '), fencingToken };
 }
 
-/** Acquires the lock, and returns its fencing token if the settings ask for one. */
+/** Acquires the keys in their order, and returns a fencing token if the settings ask for one. */
 export function lockInSession(
   session: TransactionExecutor,
-  key: string,
+  keys: readonly string[],
   settings: TransactionLockSettings,
+  extras?: Extras,
 ): Promise<bigint | undefined> {
-  const lock = new TransactionLock(session, key, settings);
+  const lock = new TransactionLock(session, keys, settings, extras);
   return runQueued(lock, (dialect) => acquire(lock, dialect));
 }
 
-/** The result of {@link identifyTransaction} by connection, kept for one iteration of the event loop. */
-const identities = new WeakMap<object, Promise<string>>();
-
-/**
- * Returns an identifier of the session's open transaction. It comes from the server, because several `tx` objects can
- * wrap one transaction, and a driver's connection serves many.
- *
- * Calls that start together share one request, so that none continues after another has timed out. A later call may
- * already come from the connection's next transaction.
- */
+/** Returns an identifier of the open transaction. Several `tx` objects can wrap one, and a connection serves many. */
 export function identifyTransaction(
   session: TransactionExecutor,
   key: string,
   settings: TransactionLockSettings,
 ): Promise<string> {
-  const { connection } = session;
-  const requested = identities.get(connection);
-  if (requested !== undefined) return requested;
-  const lock = new TransactionLock(session, key, settings);
-  const identity = runQueued(lock, (dialect) => dialect.identify(lock));
-  identities.set(connection, identity);
-  setImmediate(() => identities.delete(connection));
-  return identity;
+  const lock = new TransactionLock(session, [key], settings);
+  return runQueued(lock, (dialect) => dialect.identify(lock));
 }
 
 /** Runs the statements of a call after the earlier calls on its connection, and explains their errors. */

@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
+import { hexHash, hexText } from '../sql-access/key-hash.js';
+import { sendMarked, type SeenTransaction } from '../sql-access/libraries/common/mysql-history.js';
 import { saysTransactionEnded, serverError } from '../sql-access/library-errors.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql-access/mysql-fragments.js';
 import { readBigint, readBoolean, readNumber, readText } from '../sql-access/results.js';
@@ -37,15 +39,16 @@ const ROLLED_BACK_ADVICE =
 // MariaDB treats this value as unlimited. MySQL allows more, but three years is enough.
 const MAX_WAIT_SECONDS = 100_000_000;
 
+/** The pools whose driver is watched, by the `origin` of a session. */
+export const watchedPools = new WeakSet<object>();
+
 /**
- * Locks a row. A statement that fails undoes only itself, so savepoints serve just to detect a missing transaction:
- * outside one, SAVEPOINT has no effect and its release fails. No other check works on both MySQL and MariaDB without
- * privileges.
+ * Locks rows. A statement that fails undoes only itself.
  *
  * The application can roll back at any point of a call, as when another branch of a `Promise.all()` fails. The next
  * statement then runs outside a transaction, and those after it in the transaction of the connection's next user. If
- * the row were locked there, a deadlock would roll that transaction back without its owner noticing. So all
- * savepoints are set together at the start, and one is released directly before each statement that locks the row.
+ * a row were locked there, a deadlock would roll that transaction back without its owner noticing. So the transaction
+ * is verified directly before each statement that locks the rows.
  *
  * One plain read after the grant checks the snapshot. No other statement may start that snapshot, which rules out every
  * `SELECT` from a table without `FOR UPDATE`.
@@ -56,24 +59,30 @@ export const mysqlTransactionLock: TransactionLockDialect = {
 
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     const { fencing, ignoreSnapshot } = lock.settings;
-    const outer = `SAVEPOINT ${SAVEPOINT_PREFIX}${name}`;
-    const [middle, inner] = [`${outer}_middle`, `${outer}_inner`];
+    const proof = new TransactionProof(lock, name);
     let session: MysqlSession | undefined;
     try {
-      await together((ignoreSnapshot ? [outer, inner] : [outer, middle, inner]).map((each) => lock.execute(each)));
-      session = await readSession(lock);
+      // First, because the statement after a reply can already be in the next transaction.
+      if (!watchedPools.has(lock.session.origin)) await proof.ensure();
+      [session, proof.seen] = await sendMarked((mark) => readSession(lock, mark));
+      if (proof.seen) watchedPools.add(lock.session.origin);
+      const { onIdentified } = lock.extras;
+      if (onIdentified && !(await onIdentified(proof.seen?.id ?? (await this.identify(lock))))) return undefined;
+      await proof.ensure();
       await checkTables(lock, session);
-      await lock.execute(`RELEASE ${inner}`);
-      await runBounded(lock, session, lockRowStatement(lock));
-      if (!ignoreSnapshot) {
-        const [version] = await together([visibleVersion(lock), lock.execute(`RELEASE ${middle}`)]);
-        await replaceVersion(lock, version);
+      const checksSnapshot = !ignoreSnapshot && !proof.seen?.hasNoSnapshot;
+      await proof.verify('inner');
+      await runBounded(lock, session, lockRowsStatement(lock, checksSnapshot));
+      if (checksSnapshot) {
+        const [versions] = await together([visibleVersions(lock), proof.release('middle')]);
+        proof.check();
+        await replaceVersions(lock, versions);
       }
       const token = fencing ? await nextToken(lock) : undefined;
-      await lock.execute(`RELEASE ${outer}`);
+      await proof.verify('outer');
       return token;
     } catch (error) {
-      throw explain(error, lock, session, await releaseAfterFailure(lock, outer)) ?? error;
+      throw explain(error, lock, session, await proof.stateAfterFailure()) ?? error;
     }
   },
 
@@ -81,39 +90,112 @@ export const mysqlTransactionLock: TransactionLockDialect = {
   // statements. Some pools reset a connection, which restarts the counts. That also clears the UUID, so the result
   // still changes. SET instead of SELECT … INTO would tie a connection of ProxySQL to one host group.
   async identify(lock: TransactionLock): Promise<string> {
-    const [, { id }, counts] = await together([
-      lock.execute(`SELECT COALESCE(${SESSION_ID}, UUID()) INTO ${SESSION_ID}`),
-      lock.one(`SELECT CONCAT_WS(':', CONNECTION_ID(), HEX(${SESSION_ID})) AS id`),
-      lock.all("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"),
-    ]);
-    return [id, ...counts.flatMap((row) => Object.values(row))].map((part) => readText(part, 'id')).join(':');
+    if (watchedPools.has(lock.session.origin)) {
+      const [, seen] = await sendMarked((mark) => lock.execute(`DO 0 ${mark}`));
+      if (seen) return seen.id;
+    }
+    const [[, { id }, counts], seen] = await sendMarked((mark) =>
+      together([
+        lock.execute(`SELECT COALESCE(${SESSION_ID}, UUID()) INTO ${SESSION_ID} ${mark}`),
+        lock.one(`SELECT CONCAT_WS(':', CONNECTION_ID(), HEX(${SESSION_ID})) AS id`),
+        lock.all("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"),
+      ]),
+    );
+    return (
+      seen?.id ?? [id, ...counts.flatMap((row) => Object.values(row))].map((part) => readText(part, 'id')).join(':')
+    );
   },
 };
 
+type Savepoint = 'outer' | 'middle' | 'inner';
+
 /**
- * Returns the version of the key's row that the transaction's reads see, in hexadecimal. Every holder changes the row,
- * so a snapshot that lacks the latest version also lacks the other writes of that holder.
+ * Shows that a call is still in the transaction in which it began. Where the driver's watch cannot tell, savepoints do:
+ * outside a transaction, SAVEPOINT has no effect and its release fails. No other check works on both MySQL and MariaDB
+ * without privileges.
+ */
+class TransactionProof {
+  seen: SeenTransaction | undefined;
+  #hasSavepoints = false;
+
+  constructor(
+    private readonly lock: TransactionLock,
+    private readonly name: string,
+  ) {}
+
+  /** Sets the savepoints, unless the watch shows an open transaction. */
+  async ensure(): Promise<void> {
+    if (this.#hasSavepoints || this.seen?.isOpen()) return;
+    this.#hasSavepoints = true;
+    const all: Savepoint[] = this.lock.settings.ignoreSnapshot ? ['outer', 'inner'] : ['outer', 'middle', 'inner'];
+    await together(all.map((each) => this.lock.execute(this.#text(each))));
+  }
+
+  async verify(savepoint: Savepoint): Promise<void> {
+    await this.release(savepoint);
+    this.check();
+  }
+
+  async release(savepoint: Savepoint): Promise<void> {
+    if (this.#hasSavepoints) await this.lock.execute(`RELEASE ${this.#text(savepoint)}`);
+  }
+
+  check(): void {
+    if (this.#hasEnded) throw notInTransaction(this.lock.settings.callSite, this.lock.key, 'mysql', undefined);
+  }
+
+  /** Ends a call that has failed. Returns the state of the transaction, if that reveals it. */
+  async stateAfterFailure(): Promise<TransactionState | undefined> {
+    if (this.lock.hasTimedOut) return undefined;
+    try {
+      // An error does not carry the server's status.
+      await (this.#hasSavepoints ? this.release('outer') : this.lock.execute('DO 0'));
+      return this.#hasEnded ? 'rolled-back' : 'usable';
+    } catch (error) {
+      // Sequelize ends its transaction after a deadlock, and refuses further statements.
+      return serverError(error).errno === NO_SAVEPOINT || saysTransactionEnded(error) ? 'rolled-back' : undefined;
+    }
+  }
+
+  get #hasEnded(): boolean {
+    return this.seen?.isInterrupted() === true || !(this.#hasSavepoints || this.seen?.isOpen());
+  }
+
+  #text(savepoint: Savepoint): string {
+    return `SAVEPOINT ${SAVEPOINT_PREFIX}${this.name}_${savepoint}`;
+  }
+}
+
+/**
+ * Returns a condition for each row of the keys that the transaction's reads see, which only that version of it meets.
+ * Every holder changes the row, so a snapshot that lacks the latest version also lacks the other writes of that holder.
  *
  * Without an earlier read, this one starts the snapshot. That cannot be avoided: the server reports neither whether a
  * transaction has one, nor its isolation level.
  */
-async function visibleVersion(lock: TransactionLock): Promise<string> {
-  const { settings, hash } = lock;
-  const [row] = await lock.all(
-    `SELECT CAST(used_at AS CHAR) AS version FROM \`${settings.tables.lock}\` WHERE key_hash = X'${hash}'`,
+async function visibleVersions(lock: TransactionLock): Promise<string[]> {
+  const rows = await lock.all(
+    `SELECT HEX(key_hash) AS hash, HEX(CAST(used_at AS BINARY)) AS version FROM ${byKey(lock)} ` +
+      `WHERE ${lock.keys.map((key) => `key_hash = X'${hexHash(key)}'`).join(' OR ')}`,
   );
-  return Buffer.from(row === undefined ? 'none' : readText(row['version'], 'version')).toString('hex');
+  const literal = (value: unknown): string => `X'${Buffer.from(readText(value, 'version'), 'hex').toString('hex')}'`;
+  return rows.map(
+    ({ hash, version }) => `key_hash = ${literal(hash)} AND CAST(used_at AS BINARY) = ${literal(version)}`,
+  );
 }
 
-/** @throws LockTransactionError unless `version` is the latest, which an `UPDATE` always sees */
-async function replaceVersion(lock: TransactionLock, version: string): Promise<void> {
-  const { settings, hash, key } = lock;
+/** @throws LockTransactionError unless each version is the latest, which an `UPDATE` always sees */
+async function replaceVersions(lock: TransactionLock, versions: readonly string[]): Promise<void> {
+  const { key, keys } = lock;
+  if (versions.length < keys.length) throw oldSnapshot(key);
   const changed = await lock.execute(
-    `UPDATE \`${settings.tables.lock}\` SET used_at = CURRENT_TIMESTAMP(6) ` +
-      `WHERE key_hash = X'${hash}' AND CAST(used_at AS BINARY) = X'${version}'`,
+    `UPDATE ${byKey(lock)} SET used_at = CURRENT_TIMESTAMP(6) WHERE ${versions.join(' OR ')}`,
   );
-  if (readNumber(changed, 'affected rows') === 0) throw oldSnapshot(key);
+  if (readNumber(changed, 'affected rows') < keys.length) throw oldSnapshot(key);
 }
+
+/** For a long list, the server would scan the table, and wait for the rows of other keys. */
+const byKey = ({ settings }: TransactionLock): string => `\`${settings.tables.lock}\` FORCE INDEX (PRIMARY)`;
 
 /** Awaits statements that were sent without a gap, and rejects with the first error once all have settled. */
 async function together<T extends readonly unknown[] | []>(replies: T): Promise<{ [K in keyof T]: Awaited<T[K]> }> {
@@ -135,18 +217,6 @@ async function nextToken(lock: TransactionLock): Promise<bigint> {
     lock.execute(`DELETE FROM ${table} WHERE id = ${id}`),
   ]);
   return readBigint(token, 'token');
-}
-
-/** Releases the savepoint of a call that has failed. Returns the state of the transaction, if that reveals it. */
-async function releaseAfterFailure(lock: TransactionLock, savepoint: string): Promise<TransactionState | undefined> {
-  if (lock.hasTimedOut) return undefined;
-  try {
-    await lock.execute(`RELEASE ${savepoint}`);
-    return 'usable';
-  } catch (error) {
-    // Sequelize ends its transaction after a deadlock, and refuses further statements.
-    return serverError(error).errno === NO_SAVEPOINT || saysTransactionEnded(error) ? 'rolled-back' : undefined;
-  }
 }
 
 /** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
@@ -201,10 +271,10 @@ function explain(
 type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 
 /** Reads the server type and the settings of a session. Rejects if the server is read-only. */
-async function readSession(lock: TransactionLock) {
+async function readSession(lock: TransactionLock, mark: string) {
   const { server, seconds, ends, modes, name, demoted } = await lock.one(
     'SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, @@SESSION.sql_mode AS modes, ' +
-      `@@GLOBAL.innodb_rollback_on_timeout AS ends, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted`,
+      `@@GLOBAL.innodb_rollback_on_timeout AS ends, DATABASE() AS name, CAST(${IS_READ_ONLY} AS CHAR) AS demoted ${mark}`,
   );
   // A privileged user could lock the row on a replica, but that would exclude nobody on the primary.
   if (readBoolean(demoted, 'demoted')) {
@@ -253,17 +323,17 @@ async function showCreateTable(lock: TransactionLock, session: MysqlSession, nam
 }
 
 /**
- * Returns the statement that inserts the key's row or locks the existing one, until the transaction ends.
+ * Returns the statement that inserts each key's row or locks the existing one, in their order, until the transaction ends.
  *
  * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
  * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
  * exclusive one. A transaction sees its own change, so the row stays as it is until the snapshot has been checked.
  */
-function lockRowStatement({ settings, hash, text }: TransactionLock): string {
+function lockRowsStatement({ settings, keys }: TransactionLock, checksSnapshot: boolean): string {
   return (
     `INSERT INTO \`${settings.tables.lock}\` (key_hash, lock_key) ` +
-    `VALUES (X'${hash}', CONVERT(X'${text}' USING utf8mb4)) ` +
-    `ON DUPLICATE KEY UPDATE used_at = ${settings.ignoreSnapshot ? 'CURRENT_TIMESTAMP(6)' : 'used_at'}`
+    `VALUES ${keys.map((key) => `(X'${hexHash(key)}', CONVERT(X'${hexText(key)}' USING utf8mb4))`).join()} ` +
+    `ON DUPLICATE KEY UPDATE used_at = ${checksSnapshot ? 'used_at' : 'CURRENT_TIMESTAMP(6)'}`
   );
 }
 

@@ -17,7 +17,7 @@ import { mysqlDdl } from '../sql-access/tables/mysql-ddl.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { AsyncContext } from '../utils/async-context.js';
 import { deferErrors } from '../utils/deferred-errors.js';
-import { replay, writeResult, type OnceCall } from './once-result.js';
+import { replay, writeResult } from './once-result.js';
 import { CALL_SITE, serverTable, sqliteTable, type OnceTable } from './once-table.js';
 import { explainFullLockTable, explainTableError } from './transaction-errors.js';
 import { readTransactionOptions, type TransactionLockOptions } from './transaction-options.js';
@@ -103,6 +103,8 @@ export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
  * application can roll back during a call, and the connection then serves another one.
  */
 const lastCalls = new Map<string, Promise<unknown>>();
+/** The number of unfinished calls, by connection. */
+const unfinished = new WeakMap<object, { count: number }>();
 const enclosingCalls = new AsyncContext<
   readonly { readonly transaction: string; readonly row: string; running: boolean }[]
 >();
@@ -126,9 +128,9 @@ const enclosingCalls = new AsyncContext<
  * tenant into the key even if it has its own schema.
  *
  * On MySQL and MariaDB, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back;
- * retry, as after any deadlock. To tell one transaction from the next, a call runs `SHOW SESSION STATUS`, and assigns
- * the variable `@nestjs_distributed_lock_session`. A proxy such as ProxySQL or RDS Proxy then stops sharing that server
- * connection, until it is closed or reset.
+ * retry, as after any deadlock. Unless `LockModule` watches mysql2, a call runs `SHOW SESSION STATUS`, and assigns the
+ * variable `@nestjs_distributed_lock_session`, to tell one transaction from the next. A proxy such as ProxySQL or RDS
+ * Proxy then stops sharing that server connection, until it is closed or reset.
  *
  * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
  * @param key identifies the call. A UUID or an ObjectId in it means the same in upper and in lower case
@@ -193,15 +195,30 @@ export async function onceInTransaction<T>(
   const request = {
     table: (dialect === 'mysql' ? mysqlDdl : postgresDdl).quote(settings, tables.lock),
     retain: retainMs,
+    key,
   };
-  const rows = dialect === 'sqlite' ? sqliteTable(tx, request) : await serverTable(session, settings, request, key);
   const explain = (error: unknown): never => {
     if (isLockError(error)) throw error;
     throw explainTableError(error, settings) ?? explainFullLockTable(error, key) ?? error;
   };
-  const read: OnceTable['read'] = (...args) => rows.read(...args).catch(explain);
-  const write: OnceTable['write'] = (...args) => rows.write(...args).catch(explain);
-  return inTurn(rows, key, () => replayOrRun({ ...rows, read, write }, call, run));
+  const calls = unfinished.getOrInsert(session.connection, { count: 0 });
+  const isAlone = (calls.count += 1) === 1;
+  try {
+    const rows =
+      dialect === 'sqlite' ? sqliteTable(tx, request) : await serverTable(session, settings, request, isAlone);
+    return await inTurn(rows, key, async (): Promise<OnceResult<T, unknown>> => {
+      const found = await rows.read().catch(explain);
+      if (found !== undefined) return { first: false, result: await replay(found, call) };
+      const result = await run();
+      await deferErrors(
+        result,
+        writeResult((stored) => rows.write(stored).catch(explain), result, call),
+      );
+      return { first: true, result };
+    });
+  } finally {
+    calls.count -= 1;
+  }
 }
 
 /**
@@ -212,10 +229,11 @@ async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>):
   const self = { transaction: table.transaction, row: `${table.name}:${canonicalKey(key)}`, running: true };
   const enclosing = (enclosingCalls.get() ?? []).filter(({ running }) => running);
   const rows = enclosing.filter(({ transaction }) => transaction === self.transaction).map(({ row }) => row);
+  const queue = JSON.stringify([self.transaction, rows]);
+  table.onQueued?.(!lastCalls.has(queue) && !rows.includes(self.row));
   if (rows.includes(self.row)) {
     throw optionError(CALL_SITE, `the body for "${key}" uses the same key again. Give the inner call its own key`);
   }
-  const queue = JSON.stringify([self.transaction, rows]);
   const call = Promise.resolve(lastCalls.get(queue))
     .catch((error: unknown) => {
       if (!table.detectsRollback || !isLockError(error, LockErrorCode.Contended)) throw error;
@@ -228,17 +246,4 @@ async function inTurn<T>(table: OnceTable, key: string, work: () => Promise<T>):
     self.running = false;
     if (lastCalls.get(queue) === call) lastCalls.delete(queue);
   }
-}
-
-async function replayOrRun<T>(
-  table: OnceTable,
-  call: OnceCall<T>,
-  body: () => T | Promise<T>,
-): Promise<OnceResult<T, unknown>> {
-  const found = await table.read(call.key);
-  if (found !== undefined) return { first: false, result: await replay(found, call) };
-  const write = (stored: string): Promise<unknown> => table.write(canonicalKey(call.key), stored);
-  const result = await body();
-  await deferErrors(result, writeResult(write, result, call));
-  return { first: true, result };
 }

@@ -1,33 +1,38 @@
 // Locks, reads and writes the rows of onceInTransaction() on each database.
+import { setImmediate } from 'node:timers';
 import { detailOf, LockContendedError, LockUnavailableError } from '../core/errors/index.js';
 import { canonicalKey } from '../core/keys/index.js';
 import { transactionOf, type Executor, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
-import { keyHash, readableKey } from '../sql-access/key-hash.js';
+import { hexHash, hexText } from '../sql-access/key-hash.js';
 import { saysTransactionEnded, serverError, sqliteSays } from '../sql-access/library-errors.js';
+import { later, NOW } from '../sql-access/mysql-fragments.js';
 import { displayText } from '../sql-access/postgres-fragments.js';
 import { readText } from '../sql-access/results.js';
 import type { Row } from '../sql-access/tables/declaration.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
+import { watchedPools } from './mysql-transaction-lock.js';
 import { ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { rowsOf } from './transaction-lock.js';
+import { rowsOf, type Extras } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 export const CALL_SITE = 'onceInTransaction()';
 const SERIALIZATION_FAILURE = '40001';
 
-/** The record table, as one transaction sees it. */
+/** The record table, as one call sees it. */
 export interface OnceTable {
   /** Identifies the transaction. */
   readonly transaction: string;
   readonly name: string;
   /** Whether `read()` takes long enough to notice a rollback that the caller is about to send. */
   readonly detectsRollback: boolean;
+  /** Must be called at once. @param isFirst whether no other call of the transaction precedes this one */
+  readonly onQueued?: (isFirst: boolean) => void;
   /**
-   * Locks the row of a key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of the
+   * Locks the row of the key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of the
    * key as it is spelled.
    */
-  read(key: string): Promise<string | undefined>;
-  write(key: string, stored: string): Promise<unknown>;
+  read(): Promise<string | undefined>;
+  write(stored: string): Promise<unknown>;
 }
 
 interface TableSettings {
@@ -35,98 +40,140 @@ interface TableSettings {
   readonly table: string;
   /** In ms. */
   readonly retain: number;
+  /** As it is spelled. */
+  readonly key: string;
 }
 
 // PostgreSQL and MySQL
 
-/**
- * The statements of a record table. A row with an empty result belongs to an unfinished call, and counts as missing.
- */
-interface RecordStatements {
-  reserve(table: string, id: string, key: string, ms: number): string;
-  /** @param formerId another row to read, which has not been reserved */
-  read(table: string, id: string, formerId: string): string;
-  write(table: string, id: string, result: string, ms: number): string;
-}
+/** Locks a key, and inserts or locks its row. A row with an empty result is of an unfinished call, and counts as missing. */
+type LockAndRead = (
+  session: TransactionExecutor,
+  settings: TransactionLockSettings,
+  request: TableSettings,
+  early?: { readonly onIdentified: Extras['onIdentified']; readonly goesOn: Promise<boolean> },
+) => Promise<string | undefined>;
 
-// All values are hexadecimal or base64, apart from '-' and '.', so they cannot inject SQL. The no-op update still locks
-// the row, so that it cannot be deleted as expired before the result is written.
-const POSTGRES: RecordStatements = {
-  reserve: (table, id, key) =>
-    `INSERT INTO ${table} (id, key, result, expires_at)
-     VALUES (decode('${id}', 'hex'), ${displayText(`'${key}'`)}, '', clock_timestamp())
-     ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false`,
-  read: (table, id, formerId) =>
-    `SELECT result FROM ${table} WHERE id IN (decode('${id}', 'hex'), decode('${formerId}', 'hex'))
-     AND result <> '' AND expires_at > clock_timestamp()`,
-  write: (table, id, result, ms) =>
+// All values are hexadecimal or base64, apart from '-' and '.', so they cannot inject SQL.
+const POSTGRES = {
+  // The no-op update still locks the row, so that it cannot be deleted as expired before the result is written.
+  lockAndRead: async function (session, settings, { table, key: spelled }, early?) {
+    const key = canonicalKey(spelled);
+    const idOf = (each: string): string => `decode('${hexHash(each)}', 'hex')`;
+    let rows: readonly Row[] = [];
+    const runLast = async (outcome: string): Promise<readonly Row[]> => {
+      const reply = session.query(
+        `WITH outcome AS (${outcome}), reserved AS (
+           INSERT INTO ${table} (id, key, result, expires_at)
+           SELECT ${idOf(key)}, ${displayText(`'${hexText(key)}'`)}, '', clock_timestamp() FROM outcome WHERE held
+           ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false
+         )
+         SELECT code, message, taken, coalesce((
+           SELECT result FROM ${table} WHERE id IN (${idOf(key)}, ${idOf(spelled)})
+           AND result <> '' AND expires_at > clock_timestamp() LIMIT 1
+         ), '') AS result FROM outcome`,
+      );
+      return (rows = rowsOf(await reserve(reply, key), CALL_SITE));
+    };
+    await lockInSession(session, [`once:${key}`], settings, { ...early, runLast });
+    return readResult(rows, key);
+  } satisfies LockAndRead,
+  write: (table: string, id: string, result: string, ms: number) =>
     `UPDATE ${table} SET result = '${result}', expires_at = clock_timestamp() + ${ms} * interval '1 millisecond'
      WHERE id = decode('${id}', 'hex')`,
 };
 
-const mysqlExpiry = (ms: number): string => `UTC_TIMESTAMP(6) + INTERVAL ${ms} * 1000 MICROSECOND`;
 // MariaDB's mode EMPTY_STRING_IS_NULL turns an empty literal into NULL.
 const MYSQL_EMPTY = 'SPACE(0)';
-const MYSQL: RecordStatements = {
-  // The row must not look expired while the callback runs: a clean-up would lock its index entry and wait for the row,
-  // and so deadlock with the write.
-  reserve: (table, id, key, ms) =>
-    `INSERT INTO ${table} (id, record_key, result, expires_at)
-     VALUES (X'${id}', CONVERT(X'${key}' USING utf8mb4), ${MYSQL_EMPTY}, ${mysqlExpiry(ms)})
-     ON DUPLICATE KEY UPDATE result = IF(expires_at > UTC_TIMESTAMP(6), result, ${MYSQL_EMPTY}),
-       expires_at = IF(expires_at > UTC_TIMESTAMP(6), expires_at, ${mysqlExpiry(ms)})`,
-  // A locking read sees what was committed since the transaction's snapshot. The row exists: no gap is locked.
-  read: (table, id) =>
-    `SELECT result FROM ${table} WHERE id = X'${id}' AND result <> ${MYSQL_EMPTY} AND expires_at > UTC_TIMESTAMP(6) FOR UPDATE`,
-  write: (table, id, result, ms) =>
-    `UPDATE ${table} SET result = '${result}', expires_at = ${mysqlExpiry(ms)} WHERE id = X'${id}'`,
+/** An insert affects one row, a change two, and no change at most one. A record changes twice, by a microsecond. */
+const WAS_RESET = 3;
+
+const MYSQL = {
+  // MySQL cannot read a row that is not reserved: that would either lock a gap, or start the snapshot.
+  lockAndRead: async function (session, settings, { table, retain, key: spelled }, early?) {
+    const deadline = performance.now() + settings.wait;
+    let { wait } = settings;
+    for (const key of new Set([spelled, canonicalKey(spelled)])) {
+      await lockInSession(session, [`once:${key}`], { ...settings, wait }, early);
+      if (early && !(await early.goesOn)) break;
+      // A new row is inserted as expired, and reset by its copy, so that the count tells it from a record. It must not
+      // look expired while the callback runs: a clean-up would lock its index entry and wait for the row, and so
+      // deadlock with the write.
+      const row = `(X'${hexHash(key)}', CONVERT(X'${hexText(key)}' USING utf8mb4), ${MYSQL_EMPTY}, ${NOW})`;
+      // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
+      const reserved = session.execute(
+        `INSERT INTO ${table} (id, record_key, result, expires_at) VALUES ${row}, ${row}
+         ON DUPLICATE KEY UPDATE result = IF(expires_at > ${NOW}, result, ${MYSQL_EMPTY}),
+           expires_at = IF(expires_at > ${NOW}, expires_at + INTERVAL (LENGTH(result) > 0) MICROSECOND, ${later(`${retain}`)})`,
+      );
+      if (Number(await reserve(reserved, key)) !== WAS_RESET) {
+        // A locking read sees what was committed since the transaction's snapshot. The row exists: no gap is locked.
+        const read = `SELECT result FROM ${table} WHERE id = X'${hexHash(key)}' AND expires_at > ${NOW} FOR UPDATE`;
+        const result = readResult(rowsOf(await session.query(read), CALL_SITE), key);
+        if (result !== undefined) return result;
+      }
+      wait = Math.max(0, deadline - performance.now());
+    }
+    return undefined;
+  } satisfies LockAndRead,
+  write: (table: string, id: string, result: string, ms: number) =>
+    `UPDATE ${table} SET result = '${result}', expires_at = ${later(`${ms}`)} WHERE id = X'${id}'`,
 };
+
+/**
+ * The identifier of the transaction by connection, kept for one iteration of the event loop. Calls that start together
+ * share one request, so that none continues after another has timed out. A later call may already come from the
+ * connection's next transaction.
+ */
+const identities = new WeakMap<object, Promise<string>>();
 
 /**
  * Returns the table on a server. Reading a row takes a transaction lock.
  *
- * @param subject the key that an error names if the transaction cannot be identified
+ * @param isAlone whether `tx` has no other call. The lock then starts early, and identifies the transaction on its way.
+ *   It stops there if a call through another object precedes it
  */
 export async function serverTable(
   session: TransactionExecutor,
   settings: TransactionLockSettings,
-  { table, retain }: TableSettings,
-  subject: string,
+  request: TableSettings,
+  isAlone: boolean,
 ): Promise<OnceTable> {
-  const sql = session.dialect === 'postgres' ? POSTGRES : MYSQL;
-  const idOf = (key: string): string => keyHash(key).toString('hex');
-  const lockAndRead = async (key: string, spelled: string, wait: number): Promise<string | undefined> => {
-    const id = idOf(key);
-    await lockInSession(session, `once:${key}`, { ...settings, wait });
-    // Not through afterOthers(): behind a lock that fails, the call would continue after the caller's rollback.
-    const insert = sql.reserve(table, id, Buffer.from(readableKey(key)).toString('hex'), retain);
-    await reserve(() => session.execute(insert), key);
-    const [row] = rowsOf(await session.query(sql.read(table, id, idOf(spelled))), CALL_SITE);
-    return row && readResult(row, key);
-  };
+  const { connection, dialect } = session;
+  const { table, retain, key } = request;
+  const { lockAndRead, write } = dialect === 'postgres' ? POSTGRES : MYSQL;
+  const { promise: goesOn, resolve: onQueued } = Promise.withResolvers<boolean>();
+  let early: Promise<string | undefined> | undefined;
+  const identity = identities.getOrInsertComputed(connection, () => {
+    setImmediate(() => identities.delete(connection));
+    const startsEarly = isAlone && (dialect === 'postgres' || watchedPools.has(session.origin));
+    if (!startsEarly) return identifyTransaction(session, key, settings);
+    return new Promise((resolve, reject) => {
+      const onIdentified = (transaction: string): Promise<boolean> => {
+        resolve(transaction);
+        return goesOn;
+      };
+      early = lockAndRead(session, settings, request, { onIdentified, goesOn });
+      early.catch(reject);
+    });
+  });
   return {
-    transaction: await identifyTransaction(session, subject, settings),
+    transaction: await identity,
     name: table,
     detectsRollback: true,
-    async read(spelled) {
-      const key = canonicalKey(spelled);
-      if (sql === POSTGRES || key === spelled) return lockAndRead(key, spelled, settings.wait);
-      // MySQL cannot read a row that is not reserved: that would either lock a gap, or start the snapshot.
-      const deadline = performance.now() + settings.wait;
-      const former = await lockAndRead(spelled, spelled, settings.wait);
-      return former ?? lockAndRead(key, key, Math.max(0, deadline - performance.now()));
-    },
-    write: (key, stored) => session.execute(sql.write(table, idOf(key), stored, retain)),
+    onQueued,
+    read: async () => (early && (await goesOn) ? early : lockAndRead(session, settings, request)),
+    write: (stored) => session.execute(write(table, hexHash(canonicalKey(key)), stored, retain)),
   };
 }
 
 /**
- * Inserts the row in order to lock it. A serialization failure means that another transaction committed the row after
+ * Awaits the insert that locks the row. A serialization failure means that another transaction committed the row after
  * this one's snapshot, so the callback has already run and must not run again.
  */
-async function reserve(insert: () => Promise<unknown>, key: string): Promise<void> {
+async function reserve(insert: Promise<unknown>, key: string): Promise<unknown> {
   try {
-    await insert();
+    return await insert;
   } catch (error) {
     if (serverError(error).state !== SERIALIZATION_FAILURE) throw error;
     throw new LockTransactionError(
@@ -139,9 +186,9 @@ async function reserve(insert: () => Promise<unknown>, key: string): Promise<voi
 }
 
 /** @throws LockUnavailableError if the reply is not understood */
-function readResult({ result }: Row, key: string): string {
+function readResult([row]: readonly Row[], key: string): string | undefined {
   try {
-    return readText(result, 'result');
+    return (row && readText(row['result'], 'result')) || undefined;
   } catch (cause) {
     throw new LockUnavailableError(`The record of "${key}" could not be read: ${detailOf(cause)}`, { key, cause });
   }
@@ -153,15 +200,15 @@ const connectionIds = new WeakMap<object, number>();
 let nextConnectionId = 0;
 
 /** Returns the table of an SQLite file. Inserting a row locks the file until the transaction ends. */
-export function sqliteTable(tx: SqlClient, { table, retain }: TableSettings): OnceTable {
+export function sqliteTable(tx: SqlClient, { table, retain, key: spelled }: TableSettings): OnceTable {
+  const key = canonicalKey(spelled);
   const session = transactionOf(tx, CALL_SITE);
   const id = connectionIds.getOrInsertComputed(session.connection, () => nextConnectionId++);
   return {
     transaction: `sqlite:${id}`,
     name: table,
     detectsRollback: false,
-    async read(spelled) {
-      const key = canonicalKey(spelled);
+    async read() {
       // Checked again, because a synchronous transaction callback has committed by now.
       if (!transactionOf(tx, CALL_SITE).isKnownOpen) await requireTransaction(session, key);
       const start = performance.now();
@@ -179,7 +226,7 @@ export function sqliteTable(tx: SqlClient, { table, retain }: TableSettings): On
       const [row] = rowsOf(await session.query(sql, [key, spelled, Date.now()]), CALL_SITE);
       return row && readText(row['result'], 'result');
     },
-    write: (key, stored) =>
+    write: (stored) =>
       session.execute(`UPDATE ${table} SET result = ?, expires_at = ? WHERE key = ?`, [
         stored,
         Date.now() + retain,

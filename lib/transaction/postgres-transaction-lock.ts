@@ -1,10 +1,9 @@
 import { LockUnavailableError, type LockError } from '../core/errors/index.js';
 import { optionError } from '../core/options/index.js';
-import { keyHash } from '../sql-access/key-hash.js';
+import { hexHash, hexText, keyHash } from '../sql-access/key-hash.js';
 import { serverError } from '../sql-access/library-errors.js';
 import { displayText, IS_READ_ONLY, nextToken, READ_ONLY } from '../sql-access/postgres-fragments.js';
-import { readBigint, readBoolean, readText } from '../sql-access/results.js';
-import type { Row } from '../sql-access/tables/declaration.js';
+import { readBigint, readNumber, readText } from '../sql-access/results.js';
 import { findObject } from '../sql-access/tables/ensure-tables.js';
 import { postgresDdl } from '../sql-access/tables/postgres-ddl.js';
 import { MAX_TIMEOUT_MS } from '../utils/clock.js';
@@ -28,10 +27,22 @@ const LANGUAGE_FIXES: Partial<Record<string, string>> = {
   [UNDEFINED_OBJECT]: 'the database lacks that language. Run CREATE EXTENSION plpgsql',
 };
 
+/** now() is the start of the transaction. txid_current() would fail on a standby, and so abort the transaction. */
+const IDENTITY =
+  "concat_ws(':', extract(epoch FROM pg_postmaster_start_time()), pg_backend_pid(), extract(epoch FROM now()))";
+
+const LEVEL = "current_setting('transaction_isolation')";
+
+let lastRequest = 0;
+
 /**
- * Takes the lock in a `DO` block. A wait that times out is an error, which would abort the transaction, and a rollback
- * to a savepoint would also undo what the application has sent in the meantime. The block's `EXCEPTION` clause undoes
- * only the block.
+ * Takes free advisory locks in the statement that checks the server, and all others in a `DO` block. A wait that times
+ * out is an error, which would abort the transaction, and a rollback to a savepoint would also undo what the
+ * application has sent in the meantime. The block's `EXCEPTION` clause undoes only the block.
+ *
+ * A block has neither parameters nor a result, so both pass through a transaction-local setting. With the keys in its
+ * text, each would add an entry to `pg_stat_statements`. The setting ends with the transaction, so reading it back
+ * also proves that one was open throughout.
  */
 export const postgresTransactionLock: TransactionLockDialect = {
   // A read-only transaction.
@@ -40,22 +51,30 @@ export const postgresTransactionLock: TransactionLockDialect = {
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     try {
       await lock.checkTables((table) => checkTable(lock, table));
-      const outcome = await runBlock(lock, `nestjs_distributed_lock.${name}`);
-      const code = readText(outcome['code'], 'code');
+      const [setting, request] = [`nestjs_distributed_lock.${name}`, (lastRequest += 1)];
+      const { onIdentified, runLast } = lock.extras;
+      const { isHeld, id } = await attempt(lock, setting, request);
+      if (onIdentified && !(await onIdentified(readText(id, 'id')))) return undefined;
+      if (isHeld && !runLast && lock.session.isStillOpen?.()) return undefined;
+      if (!isHeld) await runBlock(lock, setting);
+      // By number, because the application's rollback to a savepoint can restore the outcome of an earlier call.
+      const query = `SELECT ${isHeld || `code = '${SUCCESS}'`} AS held, code, message, token, taken
+        FROM jsonb_to_record(${jsonIn(setting)}) AS outcome (request bigint, code text, message text, token text, taken text)
+        WHERE request = ${request} AND ${isHeld || 'code IS NOT NULL'}`;
+      const [outcome] = await (runLast?.(query) ?? lock.all(query));
+      if (outcome === undefined) throw notInTransaction(lock.settings.callSite, lock.key, 'postgres', undefined);
+      const code = isHeld ? SUCCESS : readText(outcome['code'], 'code');
       if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
       const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
-      throw (await explainCaught(cause, lock)) ?? cause;
+      throw (await explainCaught(cause, lock, lock.keys[readNumber(outcome['taken'], 'taken')])) ?? cause;
     } catch (error) {
       throw explainAborted(error, lock) ?? error;
     }
   },
 
-  // now() is the start of the transaction. txid_current() would fail on a standby, and so abort the transaction.
   async identify(lock: TransactionLock): Promise<string> {
     try {
-      const { id } = await lock.one(
-        "SELECT concat_ws(':', extract(epoch FROM pg_postmaster_start_time()), pg_backend_pid(), extract(epoch FROM now())) AS id",
-      );
+      const { id } = await lock.one(`SELECT ${IDENTITY} AS id`);
       return readText(id, 'id');
     } catch (error) {
       throw explainAborted(error, lock) ?? error;
@@ -78,45 +97,55 @@ function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
 }
 
 /**
- * Runs the block, and returns its outcome. A block has neither parameters nor a result, so both pass through a
- * transaction-local setting. With the key in its text, each key would add an entry to `pg_stat_statements`.
+ * Checks the server and the isolation level, and takes advisory locks up to the first that is busy. It leaves the
+ * request for the block in `setting`.
  *
- * The setting ends with the transaction, so the outcome also proves that one was open throughout.
+ * @returns whether the call has all that it asks for, and the transaction's identifier if that is needed
  */
-async function runBlock(lock: TransactionLock, setting: string): Promise<Row> {
-  const { key, hash, text, settings } = lock;
-  const digest = keyHash(key);
+async function attempt(lock: TransactionLock, setting: string, request: number) {
+  const { key, settings, extras } = lock;
+  const { mode, fencing, ignoreSnapshot, callSite } = settings;
   const wait = Math.max(0, Math.ceil(lock.remaining));
-  const request = {
-    hash,
-    text,
-    high: digest.readInt32BE(0),
-    low: digest.readInt32BE(4),
-    wait: wait > MAX_TIMEOUT_MS ? null : wait,
-  };
-  const { demoted, level } = await lock.one(
-    `SELECT set_config('${setting}', '${JSON.stringify(request)}', true) AS request, ${IS_READ_ONLY}::text AS demoted,
-     current_setting('transaction_isolation') AS level`,
+  const keys = lock.keys.map((each) =>
+    mode === 'row'
+      ? { hash: hexHash(each), text: hexText(each) }
+      : { high: keyHash(each).readInt32BE(0), low: keyHash(each).readInt32BE(4) },
   );
-  // A standby or a demoted primary grants locks too, but they exclude nobody on the primary.
-  if (readBoolean(demoted, 'demoted')) {
+  const json = JSON.stringify({ request, keys, wait: wait > MAX_TIMEOUT_MS ? null : wait });
+  // A row or a token can fail, and only the block then keeps the transaction usable. The block also reports a missing
+  // privilege for its language, which would otherwise show only at the first contention.
+  const needsBlock =
+    mode === 'row' ||
+    fencing ||
+    `NOT has_language_privilege('plpgsql', 'USAGE') OR EXISTS (
+       SELECT FROM jsonb_to_recordset('${JSON.stringify(keys)}') AS wanted (high int, low int)
+       WHERE NOT pg_try_advisory_xact_lock(high, low))`;
+  // A standby or a demoted primary grants locks too, but they exclude nobody on the primary. A serializable transaction
+  // is checked only against others of that level.
+  const row = await lock
+    .one(
+      `SELECT CASE WHEN ${IS_READ_ONLY} THEN 'demoted'
+         WHEN ${!ignoreSnapshot} AND ${LEVEL} NOT LIKE 'read %' THEN ${LEVEL}
+         WHEN ${needsBlock} THEN 'block' ELSE 'held' END AS state,
+       left(set_config('${setting}', '${json}', true), 0) AS request, ${extras.onIdentified ? IDENTITY : "''"} AS id`,
+    )
+    .catch((error: unknown) => {
+      throw (serverError(error).state === UNDEFINED_OBJECT && explainLanguage(error, lock)) || error;
+    });
+  const state = readText(row['state'], 'state');
+  if (state === 'demoted') {
     throw new LockUnavailableError(`"${key}" was not locked: ${READ_ONLY}. Roll back, and discard the connection.`, {
       key,
     });
   }
-  const isolation = readText(level, 'level').toUpperCase();
-  // A serializable transaction is checked only against others of that level.
-  if (!settings.ignoreSnapshot && !isolation.startsWith('READ ')) throw snapshotLevel(settings.callSite, isolation);
-  await lock.execute(block(settings, setting), wait).catch((error: unknown) => {
+  if (state !== 'held' && state !== 'block') throw snapshotLevel(callSite, state.toUpperCase());
+  return { isHeld: state === 'held', id: row['id'] };
+}
+
+async function runBlock(lock: TransactionLock, setting: string): Promise<void> {
+  await lock.execute(block(lock.settings, setting), Math.max(0, lock.remaining)).catch((error: unknown) => {
     throw explainLanguage(error, lock) ?? error;
   });
-  // By hash, because the application's rollback to a savepoint can restore the outcome of an earlier call.
-  const [outcome] = await lock.all(
-    `SELECT code, message, token FROM jsonb_to_record(${jsonIn(setting)})
-     AS outcome (hash text, code text, message text, token text) WHERE hash = '${hash}'`,
-  );
-  if (outcome === undefined) throw notInTransaction(settings.callSite, key, 'postgres', undefined);
-  return outcome;
 }
 
 /** Explains why the server refused to run the block. The block itself catches the errors of its tables. */
@@ -143,17 +172,22 @@ DECLARE
   request jsonb := ${jsonIn(setting)};
   deadline timestamptz := clock_timestamp() + (request ->> 'wait')::int * interval '1 millisecond';
   former_timeout text := current_setting('lock_timeout');
+  wanted jsonb;
+  taken int := 0;
   outcome jsonb;
 BEGIN
   IF request IS NULL THEN RETURN; END IF;
   BEGIN
-    ${mode === 'advisory' ? LOCK_ADVISORY : lockRow(quote(tables.lock))}
+    FOR wanted IN SELECT jsonb_array_elements(request -> 'keys') LOOP
+      ${mode === 'advisory' ? LOCK_ADVISORY : lockRow(quote(tables.lock))}
+      taken := taken + 1;
+    END LOOP;
     PERFORM set_config('lock_timeout', former_timeout, true);
     outcome := jsonb_build_object('code', '${SUCCESS}', 'token', ${token});
   EXCEPTION WHEN OTHERS OR query_canceled THEN
-    outcome := jsonb_build_object('code', SQLSTATE, 'message', SQLERRM);
+    outcome := jsonb_build_object('code', SQLSTATE, 'message', SQLERRM, 'taken', taken);
   END;
-  PERFORM set_config('${setting}', (request || outcome)::text, true);
+  PERFORM set_config('${setting}', ((request - 'keys') || outcome)::text, true);
 END
 $lock$`;
 }
@@ -167,20 +201,20 @@ const LIMIT_WAIT = `PERFORM set_config('lock_timeout', CASE WHEN deadline IS NUL
  * single 64-bit keys that session-level locks usually use.
  */
 const LOCK_ADVISORY = `${LIMIT_WAIT}
-    PERFORM pg_advisory_xact_lock((request ->> 'high')::int, (request ->> 'low')::int);`;
+    PERFORM pg_advisory_xact_lock((wanted ->> 'high')::int, (wanted ->> 'low')::int);`;
 
 /**
  * Locks the key's row, or inserts it if it is missing. An uncommitted insert also excludes others: their inserts wait
  * for this transaction, and then lock the row if it committed, or insert their own if it rolled back.
  */
 function lockRow(table: string): string {
-  const hash = `decode(request ->> 'hash', 'hex')`;
+  const hash = `decode(wanted ->> 'hash', 'hex')`;
   return `LOOP
       ${LIMIT_WAIT}
       PERFORM FROM ${table} WHERE key_hash = ${hash} FOR UPDATE;
       EXIT WHEN FOUND;
       ${LIMIT_WAIT}
-      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, ${displayText("request ->> 'text'")})
+      INSERT INTO ${table} (key_hash, lock_key) VALUES (${hash}, ${displayText("wanted ->> 'text'")})
       ON CONFLICT DO NOTHING;
       EXIT WHEN FOUND;
       IF clock_timestamp() > deadline THEN RAISE lock_not_available; END IF;
@@ -188,14 +222,17 @@ function lockRow(table: string): string {
 }
 
 /** Explains an error that the block has caught, after which the transaction is usable. */
-async function explainCaught(cause: { readonly code: string }, lock: TransactionLock): Promise<LockError | undefined> {
-  const { key } = lock;
+async function explainCaught(
+  cause: { readonly code: string },
+  lock: TransactionLock,
+  key = lock.key,
+): Promise<LockError | undefined> {
   switch (cause.code) {
     case NOT_AVAILABLE:
-      return lock.contended();
+      return lock.contended(key);
     case CANCELED:
       // PostgreSQL can report a lock_timeout as a cancellation, if it fires just as one lock of several is granted.
-      return lock.remaining <= 0 || (await wasStatementTimeout(lock)) ? lock.contended() : undefined;
+      return lock.remaining <= 0 || (await wasStatementTimeout(lock)) ? lock.contended(key) : undefined;
     case DEADLOCK:
       return deadlock(
         key,

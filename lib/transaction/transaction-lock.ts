@@ -3,7 +3,6 @@ import { bounded } from '../core/deadline.js';
 import { isLockError, LockContendedError, LockErrorCode, LockUnavailableError } from '../core/errors/index.js';
 import { isObject, optionError } from '../core/options/index.js';
 import type { TransactionExecutor } from '../sql-access/executor.js';
-import { keyHash, readableKey } from '../sql-access/key-hash.js';
 import type { Row } from '../sql-access/tables/declaration.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
@@ -16,7 +15,7 @@ export interface TransactionLockDialect {
   /** The error codes for which a retry cannot help. */
   readonly permanent: readonly unknown[];
   /**
-   * Acquires the lock, and verifies that a transaction was open throughout.
+   * Acquires the keys in their order, and verifies that a transaction was open throughout.
    *
    * @param name an SQL identifier that no other running call has, for its state in the session
    * @returns the fencing token, if the settings ask for one
@@ -30,6 +29,20 @@ export interface TransactionLockDialect {
    * @throws as {@link acquire} does
    */
   identify(lock: TransactionLock): Promise<string>;
+}
+
+/** What a call does besides locking, at no further round trip. */
+export interface Extras {
+  /**
+   * Receives the result of {@link TransactionLockDialect.identify} after the first statement. If it resolves to `false`,
+   * the call ends there, without its lock.
+   */
+  readonly onIdentified?: ((transaction: string) => Promise<boolean>) | undefined;
+  /**
+   * PostgreSQL: runs the last query of the call within a larger one, and returns its rows. That query starts after the
+   * grant. Its row, if it has one, is true in the column `held` if the call has succeeded.
+   */
+  readonly runLast?: (query: string) => Promise<readonly Row[]>;
 }
 
 /** The calls on one connection, which are numbered in their order of arrival. */
@@ -47,12 +60,10 @@ const queues = new WeakMap<object, CallQueue>();
 /** The tables that have passed {@link TransactionLock.checkTables}, by the `origin` of the session. */
 const checked = new WeakMap<object, Set<string>>();
 
-/** The state of one `lockInTransaction()` call: its key, its remaining wait, and the session for its statements. */
+/** The state of one `lockInTransaction()` call: its keys, its remaining wait, and the session for its statements. */
 export class TransactionLock {
-  /** The key's SHA-256 in hexadecimal, which is safe to inline in SQL. */
-  readonly hash: string;
-  /** The key for display, also in hexadecimal. */
-  readonly text: string;
+  /** What errors name: the key, or the first and the last of a list. */
+  readonly key: string;
   readonly #start = systemClock.now();
   readonly #queue: CallQueue;
   /** The number of calls that the connection had received when this one got its first reply. */
@@ -61,11 +72,11 @@ export class TransactionLock {
 
   constructor(
     readonly session: TransactionExecutor,
-    readonly key: string,
+    readonly keys: readonly string[],
     readonly settings: TransactionLockSettings,
+    readonly extras: Extras = {},
   ) {
-    this.hash = keyHash(key).toString('hex');
-    this.text = Buffer.from(readableKey(key), 'utf8').toString('hex');
+    this.key = (keys.length > 1 ? [keys[0], keys.at(-1)] : keys).join(' … ');
     this.#queue = queues.getOrInsertComputed(session.connection, () => ({ count: 0, settled: Promise.resolve() }));
   }
 
@@ -114,8 +125,8 @@ export class TransactionLock {
     return call;
   }
 
-  contended(): LockContendedError {
-    return new LockContendedError({ key: this.key, waited: this.waited });
+  contended(key = this.key): LockContendedError {
+    return new LockContendedError({ key, waited: this.waited });
   }
 
   /**

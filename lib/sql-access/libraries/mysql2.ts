@@ -8,6 +8,7 @@ import { MYSQL_PLAIN, MYSQL_STATUS } from '../results.js';
 import { has, type Client, type Statement } from './common/client.js';
 import { affectedRows } from './common/driver-results.js';
 import { stepOf, type Admit, type Driver, type DriverConnection } from './common/driver.js';
+import { MysqlHistory } from './common/mysql-history.js';
 import { notATransaction } from './common/unusable.js';
 
 type Mysql2Call = (options: object, done: (error: unknown, result: unknown) => void) => void;
@@ -60,7 +61,7 @@ interface Command extends EventEmitter {
   readonly sql?: string;
   /** Of a statement that the application has prepared. */
   readonly statement?: { readonly query: string };
-  /** Of `changeUser()`, which rolls back. */
+  /** Of `changeUser()`, which rolls back, as does `reset()`. */
   readonly user?: string;
   onResult?: (error: unknown, ...reply: unknown[]) => void;
 }
@@ -72,20 +73,23 @@ export const mysql2Driver: Driver = {
   pool: { file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?pool\.js$/, method: 'getConnection' },
   watch(Connection, open) {
     const prototype = prototypeWith(Connection, 'addCommand');
-    const connections = new WeakMap<Mysql2Connection, Admit>();
+    const connections = new WeakMap<Mysql2Connection, { admit: Admit; history: MysqlHistory }>();
     const replied = new WeakMap<Mysql2Connection, number>();
-    const watchConnection = (tx: Mysql2Connection): Admit =>
-      open({
-        dialect: 'mysql',
-        tx,
-        state: () => stateOf(tx.authorized ? (tx.serverStatus ?? replied.get(tx)) : undefined),
-      });
+    const watchConnection = (tx: Mysql2Connection) => {
+      const status = () => (tx.authorized ? (tx.serverStatus ?? replied.get(tx)) : undefined);
+      return {
+        admit: open({ dialect: 'mysql', tx, state: () => stateOf(status()) }),
+        history: new MysqlHistory(status),
+      };
+    };
     wrap(prototype, ['addCommand'], (send, args, self) => {
       const [connection, command] = [self as Mysql2Connection, args[0] as Command];
-      const { sql = command.user === undefined ? command.statement?.query : 'ROLLBACK', onResult } = command;
+      const rollsBack = command.user !== undefined || command.constructor.name === 'ResetConnection';
+      const { sql = rollsBack ? 'ROLLBACK' : command.statement?.query, onResult } = command;
       if (sql === undefined) return send(args);
       const step = stepOf(sql);
-      const refusal = connections.getOrInsertComputed(connection, watchConnection)(step);
+      const { admit, history } = connections.getOrInsertComputed(connection, watchConnection);
+      const refusal = admit(step);
       if (refusal !== undefined) {
         const fail = (): void => {
           if (onResult) onResult(refusal);
@@ -96,6 +100,7 @@ export const mysql2Driver: Driver = {
         else queueMicrotask(fail);
         return command;
       }
+      history.note(sql, step);
       if (step.kind === 'commit' || step.kind === 'rollback') replied.delete(connection);
       if (onResult === undefined) return send(args);
       command.onResult = withCurrentValues((error: unknown, ...reply: unknown[]) => {

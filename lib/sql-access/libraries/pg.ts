@@ -10,6 +10,10 @@ import { MOCK_ADVICE, notATransaction } from './common/unusable.js';
 export interface Pg {
   query(config: object): Promise<{ rows: unknown; rowCount: unknown }>;
   connect(): unknown;
+  getTransactionStatus?(): string | null;
+  /** Private, as is the next. */
+  readonly readyForQuery?: boolean;
+  readonly pipeline?: boolean;
 }
 
 export function pg(db: unknown): Client | undefined {
@@ -17,6 +21,8 @@ export function pg(db: unknown): Client | undefined {
   // Any object with query() and connect() that is not a Client counts as a Pool, even a mocked TypeORM QueryRunner.
   const isClient = 'connectionParameters' in db;
   const run = ({ sql, values, plain }: Statement) => db.query({ ...(plain && PG_PLAIN), text: sql, values });
+  // In a pipeline, the replies to later statements can arrive in the same tick.
+  const isStillOpen = () => !db.pipeline && db.readyForQuery === true && db.getTransactionStatus?.() === 'T';
   return {
     name: isClient ? 'a Client of pg' : 'a Pool of pg',
     database: 'postgres',
@@ -25,7 +31,7 @@ export function pg(db: unknown): Client | undefined {
     execute: async (statement) => (await run(statement)).rowCount,
     transaction: () =>
       isClient
-        ? { connection: db, origin: db, isKnownOpen: false }
+        ? { connection: db, origin: db, isKnownOpen: false, isStillOpen }
         : notATransaction(`a client from pool.connect() after its BEGIN. ${MOCK_ADVICE}`),
   };
 }

@@ -1,4 +1,4 @@
-import { describe, expect, it } from '@jest/globals';
+import { describe, expect, it, jest } from '@jest/globals';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { lockInTransaction, onceInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 
@@ -9,6 +9,23 @@ const lock = (given: unknown, key: unknown, options?: unknown): Promise<unknown>
 describe('the arguments of lockInTransaction', () => {
   it.each([undefined, null, '', Number.NaN, {}, [], 'half \ud800'])('refuses the key %p', async (key) => {
     await expect(lock(tx, key)).rejects.toMatchObject({ code: LockErrorCode.Key });
+  });
+
+  it.each(
+    [
+      [[], 'the list of keys is empty'],
+      [['a', ''], 'Nothing was locked'],
+      [['a', ['b']], 'Nothing was locked'],
+      [Array.from({ length: 1_001 }, (_, index) => `k${index}`), 'at most 1000'],
+      [new Array(2 ** 32 - 1), 'at most 1000'],
+    ].map(([keys, message]) => ({ keys, message: message as string })),
+  )('refuses a list before any statement: $message', async ({ keys, message }) => {
+    const query = jest.fn();
+    await expect(lock({ ...tx, query, execute: query }, keys)).rejects.toMatchObject({
+      code: LockErrorCode.Key,
+      message: expect.stringContaining(message),
+    });
+    expect(query).not.toHaveBeenCalled();
   });
 
   it.each([undefined, null, 'tx', {}, () => undefined, { query: () => undefined }, { dialect: 'postgres' }])(
@@ -75,12 +92,12 @@ describe('the arguments of lockInTransaction', () => {
   );
 
   it.each([
-    ['lockInTransaction', (given: SqlClient) => lockInTransaction(given, 'k')],
-    ['onceInTransaction', (given: SqlClient) => onceInTransaction(given, 'k', () => 'ran')],
-  ])('%s() reports a reply that it does not understand as an outage', async (_, call) => {
+    ['lockInTransaction', 'k', (given: SqlClient) => lockInTransaction(given, 'k')],
+    ['onceInTransaction', 'once:k', (given: SqlClient) => onceInTransaction(given, 'k', () => 'ran')],
+  ])('%s() reports a reply that it does not understand as an outage', async (_, key, call) => {
     await expect(call({ ...tx, query: async () => [{}] })).rejects.toMatchObject({
       code: LockErrorCode.Unavailable,
-      key: 'k',
+      key,
       detail: expect.stringContaining('not understood'),
       cause: expect.objectContaining({ code: LockErrorCode.Store }),
     });
@@ -91,7 +108,7 @@ describe('the arguments of lockInTransaction', () => {
     [60_000, LockErrorCode.Unavailable],
   ])("reports PostgreSQL's cancellation of a wait of %d ms as %s", async (wait, code) => {
     const query = async () => [
-      { demoted: 'false', level: 'read committed', code: '57014', message: 'canceling statement due to user request' },
+      { state: 'block', taken: '0', code: '57014', message: 'canceling statement due to user request' },
     ];
     await expect(lock({ ...tx, query }, 'k', { wait })).rejects.toMatchObject({ code });
   });

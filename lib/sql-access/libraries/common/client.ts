@@ -74,6 +74,8 @@ export interface Transaction {
   readonly origin: object;
   /** Whether the library reports the transaction as open. Otherwise, only the server knows. */
   readonly isKnownOpen: boolean;
+  /** Whether the server's last reply came from an open transaction, and no statement has been sent since. */
+  readonly isStillOpen?: () => boolean;
 }
 
 /** How a library connects: through a driver's `pool`, or with `settings` of its own. */

@@ -1,0 +1,82 @@
+// MySQL cannot be asked for a transaction's identity or level, nor in one statement whether it is open. A watched
+// driver sees all three. A mark in a statement's text finds its connection, whichever library has sent it.
+import { randomUUID } from 'node:crypto';
+import { MYSQL_STATUS } from '../../results.js';
+import type { Step } from './driver.js';
+
+/** The transaction in which a statement was sent. */
+export interface SeenTransaction {
+  /** Differs for every other transaction, also on the same connection. */
+  readonly id: string;
+  /** Whether it has begun with a level that keeps no snapshot. The session's default is not known. */
+  readonly hasNoSnapshot: boolean;
+  /** Whether a later statement has ended it, or rolled back to a savepoint. */
+  isInterrupted(): boolean;
+  /** Whether the last reply came from a transaction. Never without autocommit, where one replaces another unseen. */
+  isOpen(): boolean;
+}
+
+const BOUNDARY =
+  /^\s*(?:\/\*(?:(?!\*\/).)*\*\/\s*)?(?:begin(?!\s+not\b)|start\s+transaction|commit|rollback)\b(\s+(?:work\s+)?to\b)?/is;
+/** A procedure, or one of several statements, can begin a transaction too. */
+const OPAQUE = /^\s*(?:call|execute)\b|;\s*\S/i;
+const MARK = /\/\* nestjs_distributed_lock [\w-]{36} \*\//;
+const EXPLICIT = MYSQL_STATUS.inTransaction | MYSQL_STATUS.autocommit;
+
+const marks = new Map<string, SeenTransaction | undefined>();
+
+/**
+ * Sends a statement, and returns its reply, and its transaction if the driver is watched.
+ *
+ * @param send must append the mark to the statement
+ */
+export async function sendMarked<T>(send: (mark: string) => Promise<T>): Promise<[T, SeenTransaction | undefined]> {
+  const mark = `/* nestjs_distributed_lock ${randomUUID()} */`;
+  marks.set(mark, undefined);
+  try {
+    return [await send(mark), marks.get(mark)];
+  } finally {
+    marks.delete(mark);
+  }
+}
+
+/** Follows the statements of one connection, which the server runs in the order in which they are sent. */
+export class MysqlHistory {
+  readonly #id = randomUUID();
+  #transactions = 0;
+  #interruptions = 0;
+  #level: string | undefined;
+  /** The level that the last statement has set for the next transaction. */
+  #nextLevel: string | undefined;
+
+  /** @param status returns the flags of the server's last reply */
+  constructor(private readonly status: () => number | undefined) {}
+
+  note(sql: string, { kind, level }: Step): void {
+    const boundary = BOUNDARY.exec(sql);
+    const isOpen = this.#isOpen();
+    if (boundary || kind === 'commit' || kind === 'rollback') {
+      this.#interruptions += 1;
+      if (boundary?.[1] === undefined) [this.#transactions, this.#level] = [this.#transactions + 1, this.#nextLevel];
+    } else if (!isOpen) this.#level = undefined;
+    // Within a transaction, the server refuses to set it.
+    this.#nextLevel = isOpen ? undefined : level;
+    if ((this.#level ?? this.#nextLevel) && OPAQUE.test(sql)) this.#level = this.#nextLevel = undefined;
+    const mark = marks.size > 0 ? MARK.exec(sql)?.[0] : undefined;
+    if (mark !== undefined && marks.has(mark)) marks.set(mark, this.#current());
+  }
+
+  #isOpen(): boolean {
+    return ((this.status() ?? 0) & EXPLICIT) === EXPLICIT;
+  }
+
+  #current(): SeenTransaction {
+    const interruptions = this.#interruptions;
+    return {
+      id: `${this.#id}:${this.#transactions}`,
+      hasNoSnapshot: /^read\s/i.test(this.#level ?? ''),
+      isInterrupted: () => this.#interruptions !== interruptions,
+      isOpen: () => this.#isOpen(),
+    };
+  }
+}
