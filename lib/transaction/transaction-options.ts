@@ -18,7 +18,7 @@ export interface TransactionLockOptions {
   /**
    * The maximum time to wait for the lock. `0` makes one attempt, and `Infinity` waits without limit. The server
    * measures it: in milliseconds on PostgreSQL and MariaDB, and rounded up to whole seconds on MySQL, where even `0`
-   * may take a second.
+   * may take a second, and where each key of a list can take that long.
    *
    * Keep it shorter than any timeout of the transaction. On PostgreSQL, a shorter `statement_timeout` ends the wait
    * earlier; on MariaDB, `max_statement_time` does not.
@@ -35,12 +35,10 @@ export interface TransactionLockOptions {
   /**
    * The locking mechanism. MySQL and MariaDB support only `'row'`.
    *
-   * On PostgreSQL, both modes take three round trips, and need `USAGE` on PL/pgSQL, which every role has by default.
+   * On PostgreSQL, both modes need `USAGE` on PL/pgSQL, which every role has by default.
    * `'advisory'` also works in a read-only transaction on the primary. Each of its keys takes one of the server's
    * `max_locks_per_transaction` × `max_connections` entries, and when they run out, statements fail with
    * `out of shared memory`. Choose `'row'` to see the keys as rows.
-   *
-   * On MySQL and MariaDB, a call takes one write, and ten to twelve round trips. `ignoreSnapshot` saves four of them.
    *
    * @default 'advisory' on PostgreSQL, otherwise 'row'
    */

@@ -41,6 +41,7 @@ export class TcpProxy {
   #dropsReplies = false;
   #refuses = false;
   #accepted = 0;
+  #roundTrips = 0;
   /** The time at which the requests so far will have been passed on. */
   #busyUntil = 0;
   #replyFilter: ((reply: Buffer) => boolean) | undefined;
@@ -86,6 +87,11 @@ export class TcpProxy {
   /** The number of connections accepted so far. */
   get accepted(): number {
     return this.#accepted;
+  }
+
+  /** The number of requests so far that a client has sent after a reply. */
+  get roundTrips(): number {
+    return this.#roundTrips;
   }
 
   /**
@@ -205,6 +211,12 @@ export class TcpProxy {
     this.#forward(connection, upstream, client, (reply) => {
       if (connection.muted?.(reply) || this.#replyFilter?.(reply) === false) return false;
       return this.#isBlackHole || !this.#dropsReplies;
+    });
+    let hasReply = false;
+    upstream.prependListener('data', () => (hasReply = true));
+    client.prependListener('data', () => {
+      if (hasReply) this.#roundTrips += 1;
+      hasReply = false;
     });
     client.on('close', () => this.#connections.delete(connection));
   }

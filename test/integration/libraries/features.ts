@@ -15,6 +15,7 @@ import { excludes, openStores } from '../pools/excludes.js';
 import { bank } from './bank.js';
 import { transactionEvents } from './events.js';
 import { keptLocks } from './kept-locks.js';
+import { statementCounts } from './statement-counts.js';
 import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
 import { watchedDrivers } from './watched-drivers.js';
 
@@ -201,6 +202,7 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
 
   if (dialect !== 'sqlite') {
     const names = libraries.map(([name]) => name);
+    statementCounts(dialect, address, names);
     bank(dialect, address, names);
     keptLocks(dialect, address, names);
     watchedDrivers(dialect, address, names);

@@ -16,6 +16,7 @@ import { untilBlocked } from '../../support/stores/mysql-waits.js';
 import { Gate } from '../../support/time.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
 import { abandonedWork, concurrentWork, interruptedWork, type Connection } from './concurrent-work.js';
+import { keyLists } from './key-lists.js';
 import { acrossProcesses } from './processes.js';
 import { onceRecords } from './records.js';
 
@@ -719,6 +720,7 @@ concurrentWork(`on ${SERVER_NAME}`, { connect: connection, modes: ['row'], runs:
 abandonedWork(connection);
 interruptedWork('mysql', { connect: connection, modes: ['row'] });
 onceRecords('mysql', connection);
+keyLists({ connect: connection, modes: ['row'], untilBlocked: async (count) => untilBlocked(await connect(), count) });
 
 acrossProcesses('row', {
   url: () => server.url,

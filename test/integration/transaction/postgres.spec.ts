@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Readable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import pg from 'pg';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
@@ -15,8 +16,9 @@ import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { PgBouncer } from '../../../tools/servers/pgbouncer.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
-import { until } from '../../support/time.js';
+import { Gate, until } from '../../support/time.js';
 import { abandonedWork, concurrentWork, interruptedWork, type Connection } from './concurrent-work.js';
+import { keyLists } from './key-lists.js';
 import { acrossProcesses } from './processes.js';
 import { onceRecords } from './records.js';
 
@@ -46,6 +48,11 @@ async function waits(client: pg.Client): Promise<void> {
   const pid = (client as unknown as { processID: number }).processID;
   const waiting = 'SELECT 1 FROM pg_locks WHERE pid = $1 AND NOT granted';
   await until(async () => (await watcher.query(waiting, [pid])).rows.length > 0);
+}
+
+async function untilBlocked(count: number): Promise<void> {
+  const watcher = await connect();
+  await until(async () => (await watcher.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === count);
 }
 
 beforeAll(async () => {
@@ -95,6 +102,45 @@ concurrentWork('through an adapter for each call', { connect: () => connection(a
 abandonedWork(connection);
 interruptedWork('postgres', { connect: connection, modes });
 onceRecords('postgres', connection);
+keyLists({ connect: connection, modes, untilBlocked });
+
+it.each([false, true])(
+  'refuses a free key if a rollback is queued behind its statement, with pipeline: %s',
+  async (pipeline) => {
+    const client = new pg.Client({ connectionString: server.url, pipeline } as pg.ClientConfig);
+    clients.push(client);
+    await client.connect();
+    const query = client.query.bind(client) as (config: unknown) => Promise<unknown>;
+    await begin(client);
+    client.query = ((config: unknown) => {
+      client.query = query as never;
+      return Promise.race([query(config), query('ROLLBACK'), query('BEGIN')]);
+    }) as never;
+    await expect(lockInTransaction(client, randomUUID())).rejects.toThrow('is not in a transaction');
+    await client.query('ROLLBACK');
+  },
+);
+
+it('takes no key of onceInTransaction() before its turn, which would change the order of the locks', async () => {
+  const [tx, other, callback, key] = [await begin(), await begin(), new Gate(), randomUUID()];
+  const first = onceInTransaction(tx, randomUUID(), () => callback.pass());
+  await callback.reached;
+  await setImmediate();
+  const second = onceInTransaction(tx, key, () => 'second');
+  await setImmediate();
+  await tx.query('SELECT 1');
+  await onceInTransaction(other, key, { wait: 0 }, () => 'other');
+  await other.query('COMMIT');
+  callback.open();
+  expect((await Promise.all([first, second]))[1]).toEqual({ first: false, result: 'other' });
+  await tx.query('COMMIT');
+});
+
+it('reserves no record outside a transaction', async () => {
+  const [client, key] = [await connect(), randomUUID()];
+  await expect(onceInTransaction(client, key, () => 1)).rejects.toThrow('is not in a transaction');
+  expect((await client.query('SELECT FROM distributed_lock_once WHERE key = $1', [key])).rowCount).toBe(0);
+});
 
 describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
   it.each([
@@ -368,13 +414,7 @@ describe.each(modes)('lockInTransaction on PostgreSQL, %s', (mode) => {
     await next.query('COMMIT');
   });
 
-  acrossProcesses(mode, {
-    url: () => server.url,
-    async untilBlocked(count) {
-      const watcher = await connect();
-      await until(async () => (await watcher.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === count);
-    },
-  });
+  acrossProcesses(mode, { url: () => server.url, untilBlocked });
 });
 
 describe.each([
