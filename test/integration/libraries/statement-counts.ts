@@ -12,7 +12,9 @@ type Call = (tx: SqlClient) => Promise<unknown>;
 
 /** Defines the tests of the round trips of calls without contention. From here on, the drivers are watched. */
 export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Address, names: readonly string[]): void {
-  const counted = names.filter((name) => dialect === 'postgres' || !/adapter|mariadb|Prisma/.test(name));
+  const isWatched = (name: string) => !/Sequelize on mariadb|Prisma/.test(name);
+  // Preparing takes round trips of its own. An adapter lasts for one transaction, and so checks the tables in each.
+  const counted = names.filter((name) => !/prepared|adapter/.test(name));
 
   describe.each(counted)('the round trips through %s', (name) => {
     let proxy: TcpProxy;
@@ -46,10 +48,16 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
     });
     afterAll(() => library.close().finally(() => proxy.stop()));
 
-    const expected =
-      dialect === 'postgres'
-        ? { lock: name === 'pg' ? 1 : 2, fenced: 3, once: [3, 2] }
-        : { lock: onMysql ? 4 : 2, fenced: onMysql ? 7 : 5, once: onMysql ? [6, 6] : [4, 4] };
+    // MySQL sets and restores its timeout.
+    const mysqlCounts = (lock: number, once: number, more = onMysql ? 2 : 0) => ({
+      lock: lock + more,
+      fenced: lock + more + 3,
+      once: [once + more, once + more],
+    });
+    const expected = {
+      postgres: { lock: name === 'pg' ? 1 : 2, fenced: 3, once: [3, 2] },
+      mysql: isWatched(name) ? mysqlCounts(2, 4) : mysqlCounts(10, 11),
+    }[dialect];
 
     it.each([1, 10])('are few for a lock on %d keys', async (length) => {
       const keys = Array.from({ length }, () => randomUUID());
@@ -57,17 +65,15 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
       expect(await count((tx) => lockInTransaction(tx, keys, { mode: 'row', fencing: true }))).toBe(expected.fenced);
     });
 
-    // An adapter lasts for one transaction, and so checks the table in each.
-    if (!name.includes('adapter'))
-      it('are few for the first call of onceInTransaction(), and for its replay', async () => {
-        const key = randomUUID();
-        expect(await twice((tx) => onceInTransaction(tx, key, () => 'paid'))).toEqual(expected.once);
-      });
+    it('are few for the first call of onceInTransaction(), and for its replay', async () => {
+      const key = randomUUID();
+      expect(await twice((tx) => onceInTransaction(tx, key, () => 'paid'))).toEqual(expected.once);
+    });
   });
 
   // Only on MySQL does the watch change the statements.
   if (dialect === 'mysql')
-    describe.each(counted)('%s, with its driver watched', (name) => {
+    describe.each(counted.filter(isWatched))('%s, with its driver watched', (name) => {
       const open = LIBRARIES.mysql[name]!;
       let library: Opened;
       beforeAll(async () => {

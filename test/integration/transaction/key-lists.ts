@@ -45,8 +45,11 @@ export function keyLists({ connect, modes, untilBlocked }: Database): void {
     });
 
     it('fails for one held key, takes none after it, and leaves the transaction usable', async () => {
-      const [mine, holder, third] = await begin();
       const [a, b, c] = newKeys(3) as [string, string, string];
+      // Under REPEATABLE READ, MySQL keeps a gap lock for an insert that it has undone.
+      await lock((await begin())[0], [a, b, c]);
+      await end('COMMIT');
+      const [mine, holder, third] = await begin();
       await lock(holder, b);
       await expect(lock(mine, [c, b, a], { wait: 50 })).rejects.toMatchObject({
         ...CONTENDED,

@@ -85,7 +85,8 @@ describe('the check of the snapshot', () => {
     [['BEGIN']],
     [['SET TRANSACTION ISOLATION LEVEL REPEATABLE READ', 'BEGIN']],
     [[COMMITTED, 'BEGIN', 'COMMIT', 'BEGIN']],
-    [[COMMITTED, 'BEGIN', 'BEGIN']],
+    // MySQL keeps the level for a second BEGIN.
+    ...(onMysql ? [] : [[[COMMITTED, 'BEGIN', 'BEGIN']] as [string[]]]),
     [[COMMITTED, 'SELECT COUNT(*) FROM counter', 'BEGIN']],
     [[COMMITTED, 'SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ', 'BEGIN']],
     [[COMMITTED, 'BEGIN', 'CALL restart_transaction()']],
