@@ -12,9 +12,9 @@ type Call = (tx: SqlClient) => Promise<unknown>;
 
 /** Defines the tests of the round trips of calls without contention. From here on, the drivers are watched. */
 export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Address, names: readonly string[]): void {
-  const isWatched = (name: string) => !/Sequelize on mariadb|Prisma/.test(name);
-  // Preparing takes round trips of its own. An adapter lasts for one transaction, and so checks the tables in each.
-  const counted = names.filter((name) => !/prepared|adapter/.test(name));
+  // An adapter lasts for one transaction, and so checks the tables in each. The driver mariadb is not watched.
+  const except = dialect === 'postgres' ? /adapter/ : /adapter|Sequelize on mariadb|Prisma/;
+  const counted = names.filter((name) => !except.test(name));
 
   describe.each(counted)('the round trips through %s', (name) => {
     let proxy: TcpProxy;
@@ -48,16 +48,10 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
     });
     afterAll(() => library.close().finally(() => proxy.stop()));
 
-    // MySQL sets and restores its timeout.
-    const mysqlCounts = (lock: number, once: number, more = onMysql ? 2 : 0) => ({
-      lock: lock + more,
-      fenced: lock + more + 3,
-      once: [once + more, once + more],
-    });
-    const expected = {
-      postgres: { lock: name === 'pg' ? 1 : 2, fenced: 3, once: [3, 2] },
-      mysql: isWatched(name) ? mysqlCounts(2, 4) : mysqlCounts(10, 11),
-    }[dialect];
+    const expected =
+      dialect === 'postgres'
+        ? { lock: name === 'pg' ? 1 : 2, fenced: 3, once: [3, 2] }
+        : { lock: onMysql ? 4 : 2, fenced: onMysql ? 7 : 5, once: onMysql ? [6, 6] : [4, 4] };
 
     it.each([1, 10])('are few for a lock on %d keys', async (length) => {
       const keys = Array.from({ length }, () => randomUUID());
@@ -73,7 +67,7 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
 
   // Only on MySQL does the watch change the statements.
   if (dialect === 'mysql')
-    describe.each(counted.filter(isWatched))('%s, with its driver watched', (name) => {
+    describe.each(counted)('%s, with its driver watched', (name) => {
       const open = LIBRARIES.mysql[name]!;
       let library: Opened;
       beforeAll(async () => {

@@ -610,6 +610,22 @@ describe(`onceInTransaction on ${SERVER_NAME}`, () => {
     await tx.query('COMMIT');
   });
 
+  it('sends no more statements than documented, as does a lock, without the watch', async () => {
+    const [tx, log, key] = [await begin(), [] as string[], randomUUID()];
+    const adapter = adapterOf((text) => (log.push(text), tx.query(text)));
+    const once = () => onceInTransaction(adapter, key, () => 'paid');
+    await onceInTransaction(adapter, randomUUID(), () => 'checks the tables');
+    const counts: number[] = [];
+    for (const call of [() => lockInTransaction(adapter, [key, randomUUID()]), once, once]) {
+      await sleep(5);
+      log.length = 0;
+      await call();
+      counts.push(log.length);
+    }
+    await tx.query('COMMIT');
+    expect(counts).toEqual(onMysql ? [12, 13, 13] : [10, 11, 11]);
+  });
+
   it('assigns no user variable with SET, which ties a connection of ProxySQL to one host group', async () => {
     const [tx, log] = [await begin(), [] as string[]];
     await onceInTransaction(asMysql(tx, log), randomUUID(), () => 'paid');
