@@ -28,8 +28,8 @@ export interface OnceTable {
   /** Must be called at once. @param isFirst whether no other call of the transaction precedes this one */
   readonly onQueued?: (isFirst: boolean) => void;
   /**
-   * Locks the row of the key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of the
-   * key as it is spelled.
+   * Locks the row of the key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of
+   * the key as it is spelled.
    */
   read(): Promise<string | undefined>;
   write(stored: string): Promise<unknown>;
@@ -46,18 +46,22 @@ interface TableSettings {
 
 // PostgreSQL and MySQL
 
-/** Locks a key, and inserts or locks its row. A row with an empty result is of an unfinished call, and counts as missing. */
-type LockAndRead = (
-  session: TransactionExecutor,
-  settings: TransactionLockSettings,
-  request: TableSettings,
-  early?: { readonly onIdentified: Extras['onIdentified']; readonly goesOn: Promise<boolean> },
-) => Promise<string | undefined>;
+/** The statements of a record table. A row with an empty result is of an unfinished call, and counts as missing. */
+interface RecordStatements {
+  /** Locks the key, inserts or locks its row, and returns its result. */
+  readonly lockAndRead: (
+    session: TransactionExecutor,
+    settings: TransactionLockSettings,
+    request: TableSettings,
+    early?: Pick<Extras, 'onIdentified'> & { readonly goesOn: Promise<boolean> },
+  ) => Promise<string | undefined>;
+  readonly write: (table: string, id: string, result: string, ms: number) => string;
+}
 
 // All values are hexadecimal or base64, apart from '-' and '.', so they cannot inject SQL.
-const POSTGRES = {
+const POSTGRES: RecordStatements = {
   // The no-op update still locks the row, so that it cannot be deleted as expired before the result is written.
-  lockAndRead: async function (session, settings, { table, key: spelled }, early?) {
+  async lockAndRead(session, settings, { table, key: spelled }, early) {
     const key = canonicalKey(spelled);
     const idOf = (each: string): string => `decode('${hexHash(each)}', 'hex')`;
     let rows: readonly Row[] = [];
@@ -77,20 +81,23 @@ const POSTGRES = {
     };
     await lockInSession(session, [`once:${key}`], settings, { ...early, runLast });
     return readResult(rows, key);
-  } satisfies LockAndRead,
-  write: (table: string, id: string, result: string, ms: number) =>
+  },
+  write: (table, id, result, ms) =>
     `UPDATE ${table} SET result = '${result}', expires_at = clock_timestamp() + ${ms} * interval '1 millisecond'
      WHERE id = decode('${id}', 'hex')`,
 };
 
 // MariaDB's mode EMPTY_STRING_IS_NULL turns an empty literal into NULL.
 const MYSQL_EMPTY = 'SPACE(0)';
-/** An insert affects one row, a change two, and no change at most one. A record changes twice, by a microsecond. */
+/**
+ * An insert affects one row, a change two, and no change at most one. A record moves by a microsecond twice, so it
+ * counts four, even if a trigger changes it too.
+ */
 const WAS_RESET = 3;
 
-const MYSQL = {
+const MYSQL: RecordStatements = {
   // MySQL cannot read a row that is not reserved: that would either lock a gap, or start the snapshot.
-  lockAndRead: async function (session, settings, { table, retain, key: spelled }, early?) {
+  async lockAndRead(session, settings, { table, retain, key: spelled }, early) {
     const deadline = performance.now() + settings.wait;
     let { wait } = settings;
     for (const key of new Set([spelled, canonicalKey(spelled)])) {
@@ -104,7 +111,8 @@ const MYSQL = {
       const reserved = session.execute(
         `INSERT INTO ${table} (id, record_key, result, expires_at) VALUES ${row}, ${row}
          ON DUPLICATE KEY UPDATE result = IF(expires_at > ${NOW}, result, ${MYSQL_EMPTY}),
-           expires_at = IF(expires_at > ${NOW}, expires_at + INTERVAL (LENGTH(result) > 0) MICROSECOND, ${later(`${retain}`)})`,
+           expires_at = IF(expires_at > ${NOW},
+             expires_at + INTERVAL (LENGTH(result) > 0) MICROSECOND, ${later(`${retain}`)})`,
       );
       if (Number(await reserve(reserved, key)) !== WAS_RESET) {
         // A locking read sees what was committed since the transaction's snapshot. The row exists: no gap is locked.
@@ -115,8 +123,8 @@ const MYSQL = {
       wait = Math.max(0, deadline - performance.now());
     }
     return undefined;
-  } satisfies LockAndRead,
-  write: (table: string, id: string, result: string, ms: number) =>
+  },
+  write: (table, id, result, ms) =>
     `UPDATE ${table} SET result = '${result}', expires_at = ${later(`${ms}`)} WHERE id = X'${id}'`,
 };
 

@@ -53,13 +53,19 @@ export const postgresTransactionLock: TransactionLockDialect = {
       await lock.checkTables((table) => checkTable(lock, table));
       const [setting, request] = [`nestjs_distributed_lock.${name}`, (lastRequest += 1)];
       const { onIdentified, runLast } = lock.extras;
-      const { isHeld, id } = await attempt(lock, setting, request);
+      const wait = Math.max(0, Math.ceil(lock.remaining));
+      const { isHeld, id } = await attempt(lock, setting, request, wait);
       if (onIdentified && !(await onIdentified(readText(id, 'id')))) return undefined;
       if (isHeld && !runLast && lock.session.isStillOpen?.()) return undefined;
-      if (!isHeld) await runBlock(lock, setting);
+      if (!isHeld) {
+        await lock.execute(block(lock.settings, setting), wait).catch((error: unknown) => {
+          throw explainLanguage(error, lock) ?? error;
+        });
+      }
       // By number, because the application's rollback to a savepoint can restore the outcome of an earlier call.
       const query = `SELECT ${isHeld || `code = '${SUCCESS}'`} AS held, code, message, token, taken
-        FROM jsonb_to_record(${jsonIn(setting)}) AS outcome (request bigint, code text, message text, token text, taken text)
+        FROM jsonb_to_record(${jsonIn(setting)})
+        AS outcome (request bigint, code text, message text, token text, taken text)
         WHERE request = ${request} AND ${isHeld || 'code IS NOT NULL'}`;
       const [outcome] = await (runLast?.(query) ?? lock.all(query));
       if (outcome === undefined) throw notInTransaction(lock.settings.callSite, lock.key, 'postgres', undefined);
@@ -102,10 +108,9 @@ function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
  *
  * @returns whether the call has all that it asks for, and the transaction's identifier if that is needed
  */
-async function attempt(lock: TransactionLock, setting: string, request: number) {
+async function attempt(lock: TransactionLock, setting: string, request: number, wait: number) {
   const { key, settings, extras } = lock;
   const { mode, fencing, ignoreSnapshot, callSite } = settings;
-  const wait = Math.max(0, Math.ceil(lock.remaining));
   const keys = lock.keys.map((each) =>
     mode === 'row'
       ? { hash: hexHash(each), text: hexText(each) }
@@ -140,12 +145,6 @@ async function attempt(lock: TransactionLock, setting: string, request: number) 
   }
   if (state !== 'held' && state !== 'block') throw snapshotLevel(callSite, state.toUpperCase());
   return { isHeld: state === 'held', id: row['id'] };
-}
-
-async function runBlock(lock: TransactionLock, setting: string): Promise<void> {
-  await lock.execute(block(lock.settings, setting), Math.max(0, lock.remaining)).catch((error: unknown) => {
-    throw explainLanguage(error, lock) ?? error;
-  });
 }
 
 /** Explains why the server refused to run the block. The block itself catches the errors of its tables. */

@@ -34,8 +34,8 @@ export interface TransactionLockDialect {
 /** What a call does besides locking, at no further round trip. */
 export interface Extras {
   /**
-   * Receives the result of {@link TransactionLockDialect.identify} after the first statement. If it resolves to `false`,
-   * the call ends there, without its lock.
+   * Receives the result of {@link TransactionLockDialect.identify} after the first statement. If it resolves to
+   * `false`, the call ends there, without its lock.
    */
   readonly onIdentified?: ((transaction: string) => Promise<boolean>) | undefined;
   /**
