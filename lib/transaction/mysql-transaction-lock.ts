@@ -323,7 +323,7 @@ async function showCreateTable(lock: TransactionLock, session: MysqlSession, nam
 }
 
 /**
- * Returns the statement that inserts each key's row or locks the existing one, in their order, until the transaction ends.
+ * Returns the statement that inserts or locks each key's row, in their order, until the transaction ends.
  *
  * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
  * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
