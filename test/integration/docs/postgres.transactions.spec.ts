@@ -311,7 +311,7 @@ describe('a transaction interceptor', () => {
   });
 });
 
-it('reserve() locks a list of 50 items, and refuses a longer one before it takes a lock', async () => {
+it('reserve() locks a list of 50 items, and refuses an empty or a longer one before it takes a lock', async () => {
   const example = exampleWith('function reserve(');
   const scope = { ...common, lockInTransaction, lockKey };
   const reserve = await (
@@ -323,7 +323,8 @@ it('reserve() locks a list of 50 items, and refuses a longer one before it takes
   const write = async (): Promise<void> => undefined;
   await dataSource.transaction(async (manager) => {
     const held = () => manager.query("SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()");
-    await expect(reserve(manager, skus(51), write)).rejects.toMatchObject({ status: 400 });
+    for (const count of [0, 51])
+      await expect(reserve(manager, skus(count), write)).rejects.toMatchObject({ status: 400 });
     expect(await held()).toHaveLength(0);
     await reserve(manager, skus(50), write);
     expect(await held()).toHaveLength(50);
