@@ -41,7 +41,7 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
     const recorded = await lease.complete({ content, substitute: () => record.seal(REFUSED), retain });
     if (recorded === undefined)
       logger.error(`${subject}: the record could not be stored, so a repeated call may run again.${lease.failureNote}`);
-    else if (typeof recorded === 'string') return record.outcomeOfWinner(recorded);
+    else if ('response' in recorded) return record.outcomeOfWinner(recorded.response);
     else if (recorded !== content)
       logger.warn(
         `${subject}: repeated calls will fail, because the store did not accept a record of ${content.length} bytes. ` +

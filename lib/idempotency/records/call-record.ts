@@ -98,7 +98,7 @@ export class CallRecord {
   }
 
   /** Returns the outcome of a call that has taken the key over from this one, unless it served another request. */
-  outcomeOfWinner(response: string): StoredOutcome | undefined {
+  outcomeOfWinner(response: unknown): StoredOutcome | undefined {
     const content = this.#decode(response);
     return differenceOf(this.call.origin ?? {}, content.origin) === undefined ? content : undefined;
   }

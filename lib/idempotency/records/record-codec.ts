@@ -58,16 +58,23 @@ export class RecordCodec {
 
   /** @throws if the record is not understood, or is not encrypted with one of the module's keys */
   decode(content: unknown, key: string): StoredOutcome {
-    const outcome = typeof content === 'string' && deserialize(this.#bytesOf(content, key));
+    const outcome = typeof content === 'string' ? deserialize(this.#bytesOf(content, key)) : content;
     if (!isStoredOutcome(outcome)) throw unknownFormat();
-    return outcome;
+    if (typeof content === 'string') return outcome;
+    // A later release stores an outcome as JSON. It is copied, because one reply of the store serves all waiting calls.
+    this.#checkUnencrypted();
+    return JSON.parse(JSON.stringify(outcome)) as StoredOutcome;
+  }
+
+  /** Whoever can write to the store could otherwise forge a response without a key. */
+  #checkUnencrypted(): void {
+    if (this.encryption && !this.encryption.allowUnencrypted)
+      throw new Error('it is not encrypted. Set encryption.allowUnencrypted until such records have expired');
   }
 
   #bytesOf(text: string, key: string): Buffer {
     if (text.startsWith(`${PLAIN}.`) && !text.includes('.', PLAIN.length + 1)) {
-      // Whoever can write to the store could otherwise forge a response without a key.
-      if (this.encryption && !this.encryption.allowUnencrypted)
-        throw new Error('it is not encrypted. Set encryption.allowUnencrypted until such records have expired');
+      this.#checkUnencrypted();
       return Buffer.from(text.slice(PLAIN.length + 1), 'base64');
     }
     // The key ID may itself contain dots.

@@ -34,8 +34,8 @@ interface Completion {
   readonly retain: number;
 }
 
-/** What a record holds: content of this call, or the text of another call's. */
-type Recorded = SealedOutcome | string;
+/** What a record holds: content of this call, or that of another call. */
+type Recorded = SealedOutcome | { readonly response: unknown };
 
 interface LeaseListener {
   /**
@@ -205,7 +205,7 @@ export class RecordLease implements Activity {
     this.#onLost();
     if (found.state === 'acquired') return (await complete()) ? content : undefined;
     if (found.state === 'in-flight') return TAKEN_OVER;
-    return found.fingerprint === fingerprint && typeof found.response === 'string' ? found.response : undefined;
+    return found.fingerprint === fingerprint ? found : undefined;
   }
 
   /** Tests the store with a renewal, which writes to the same record. */

@@ -91,7 +91,7 @@ const RESPONSES = ['{"format":2}', 'null', '"zstd:KLUv/Q=="', '2|not JSON'];
 describe('an outcome', () => {
   const plain = (outcome: unknown) => `plain.${serialize(outcome).toString('base64')}`;
 
-  it.each([
+  it.each<[string, unknown]>([
     ['of an unknown kind', plain({ kind: 'stream', chunks: [] })],
     ['of a kind that is not stored', plain({ kind: 'acquired' })],
     ['of a kind that every object has', plain({ kind: 'toString' })],
@@ -102,6 +102,10 @@ describe('an outcome', () => {
     ['with its status in another field', plain({ kind: 'exception', type: 'GoneException', code: 410 })],
     ['with a value of an unknown type', plain({ kind: 'result', data: new Error() })],
     ['in another version of the wire format', 'plain./39vewA='],
+    ['in JSON, of an unknown kind', { kind: 'stream', chunks: [] }],
+    ['in JSON, without its result', { kind: 'result' }],
+    ['in JSON, with a body in base64', { kind: 'response', status: 201, headers: {}, body: { base64: 'MQ==' } }],
+    ['in JSON, as a list', ['result', 1]],
   ])('%s is neither replayed nor run again', async (_, content) => {
     const records = memoryRecords();
     const complete = records.complete.bind(records);

@@ -1,7 +1,7 @@
 // Pins what the released versions keep on a server. Two versions run side by side in every rolling deploy, so a change
 // can give a key two holders. Before you edit an expected value, read "Persisted formats" in CONTRIBUTING.md.
 import { describe, expect, it, jest } from '@jest/globals';
-import { Body, Controller, Param, Post, type ModuleMetadata } from '@nestjs/common';
+import { Body, ConflictException, Controller, Param, Post, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import Database from 'better-sqlite3';
 import { CronTime } from 'cron';
@@ -17,6 +17,7 @@ import { fencedKey } from '../../../lib/fencing/index.js';
 import {
   header,
   IdempotencyModule,
+  IdempotencyService,
   Idempotent,
   type IdempotencyModuleOptions,
   type RecordStore,
@@ -102,6 +103,27 @@ async function writeRecords(records: RecordStore): Promise<void> {
     return inFlight;
   });
   await gate.reached;
+}
+
+/**
+ * Expects that payment 7 is replayed from an outcome in JSON, which a later release will write.
+ *
+ * @param write replaces the stored text of its outcome
+ */
+async function expectJsonReplayed(records: RecordStore, write: (text: string) => unknown): Promise<void> {
+  const app = await boot({ imports: [IdempotencyModule.forRoot({ records })], providers: [Payments] });
+  const pay = () => app.get(Payments).pay(7);
+  await write(
+    String.raw`{"kind":"result","data":{"to":"é订🔑\u8ba2\u0000\ud800\\","__proto__":[1.5,null],"at":"2000-01-01T03:00:00Z"}}`,
+  );
+  const [first, second] = await Promise.all([pay(), pay()]);
+  expect(Object.entries(first)).toEqual([
+    ['to', 'é订🔑订\0\ud800\\'],
+    ['__proto__', [1.5, null]],
+    ['at', '2000-01-01T03:00:00Z'],
+  ]);
+  expect(second).toEqual(first);
+  expect(second).not.toBe(first);
 }
 
 /** Replaces the random tokens and the current times in lines, and sorts them. */
@@ -219,7 +241,15 @@ describe('in every store', () => {
     }
   }
 
-  it.each<[string, Partial<IdempotencyModuleOptions>, string]>([
+  const JSON_RESPONSE = {
+    kind: 'response',
+    status: 201,
+    headers: { 'content-type': 'application/json; charset=utf-8' },
+    body: '{"id":7}',
+  };
+
+  it.each<[string, Partial<IdempotencyModuleOptions>, unknown]>([
+    ['JSON', {}, JSON_RESPONSE],
     [
       'plain',
       {},
@@ -242,6 +272,43 @@ describe('in every store', () => {
       .set('Idempotency-Key', 'abc')
       .send({ sku: 'tea', amounts: [1, 2] })
       .expect(201, { id: 7 });
+  });
+
+  describe('an outcome in JSON', () => {
+    const RESULT = { kind: 'result', data: 'stored' };
+
+    async function withOutcome(outcome: object, options: Partial<IdempotencyModuleOptions> = {}) {
+      const records = memoryRecords();
+      const app = await boot({ imports: [IdempotencyModule.forRoot({ records, ...options })] });
+      await records.acquire('key', 'owner', '', 60_000);
+      await records.complete('key', 'owner', outcome, 60_000);
+      return app.get(IdempotencyService);
+    }
+
+    it('is shown, and replayed as an exception', async () => {
+      const exception = { type: 'ConflictException', status: 409, response: { code: 7 }, message: 'sold out' };
+      const service = await withOutcome({ kind: 'exception', ...exception });
+      expect((await service.inspect('key'))?.outcome).toEqual({ kind: 'response', status: 409, body: { code: 7 } });
+      await expect(service.run('key', () => 'again')).rejects.toBeInstanceOf(ConflictException);
+    });
+
+    it('is not encrypted, so a module with keys needs allowUnencrypted', async () => {
+      const encryption = { current: 'k1', keys: { k1: Buffer.alloc(32, 1) } };
+      const strict = await withOutcome(RESULT, { encryption });
+      await expect(strict.run('key', () => 'again')).rejects.toMatchObject({
+        detail: expect.stringContaining('it is not encrypted'),
+      });
+      const lenient = await withOutcome(RESULT, { encryption: { ...encryption, allowUnencrypted: true } });
+      expect(await lenient.run('key', () => 'again')).toBe('stored');
+    });
+
+    it('is given to a call that has lost its lease', async () => {
+      const records = memoryRecords();
+      const complete = records.complete.bind(records);
+      records.complete = async (key, owner, _content, ttl) => !(await complete(key, owner, RESULT, ttl));
+      const app = await boot({ imports: [IdempotencyModule.forRoot({ records, lockTtl: '1s' })] });
+      expect(await app.get(IdempotencyService).run('key', () => 'own')).toBe('stored');
+    });
   });
 
   it('a record has the digests of its request', async () => {
@@ -283,6 +350,11 @@ if (hasServer('redis')) {
       '{lock::order:7}:queue (list, expires) <token>:<token>:<ms>',
       '{lock}::fence (string) <µs>',
     ]);
+    const redis = new Redis(url);
+    cleanUps.push(() => redis.disconnect());
+    await expectJsonReplayed(redisRecords({ url, ...TIMEOUTS }), (text) =>
+      redis.hset('idempotency:record:<operation>:["payment:*","payment:7"]', 'response', text),
+    );
     expect(new RedisKeys('lock', { clustered: true }).fence('order:7')).toBe('{lock#2709}::fence');
   });
 
@@ -319,7 +391,7 @@ if (hasServer('postgres')) {
     }
 
     it('locks, claims and records', async () => {
-      const { url, query } = await connect();
+      const { url, client, query } = await connect();
       await writeLocks(postgresStore({ connection: url, ...TIMEOUTS }));
       await writeRecords(postgresRecords({ connection: url, ...TIMEOUTS }));
       expect(await readTables(query, TABLES)).toEqual([
@@ -331,6 +403,9 @@ if (hasServer('postgres')) {
         'idempotency_record: id=0xb534731f234f30ed5c1a5761c7ab7afd1e144fe297c39f27ab4e2cb3f992a690 key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null awaited=false expires_at=<timestamp>',
       ]);
       expect(await query("SELECT distributed_lock_next_token('distributed_lock_fence')")).toHaveLength(1);
+      await expectJsonReplayed(postgresRecords({ connection: url, ...TIMEOUTS }), (text) =>
+        client.query('UPDATE idempotency_record SET response = $1 WHERE owner IS NULL', [text]),
+      );
     });
 
     it('transaction locks and their records', async () => {
@@ -363,7 +438,7 @@ if (hasServer('mysql')) {
     }
 
     it('locks, claims and records', async () => {
-      const { url, query } = await connect();
+      const { url, connection, query } = await connect();
       await writeLocks(mysqlStore({ connection: url, ...TIMEOUTS }));
       await writeRecords(mysqlRecords({ connection: url, ...TIMEOUTS }));
       expect(await readTables(query, TABLES)).toEqual([
@@ -375,6 +450,9 @@ if (hasServer('mysql')) {
         'idempotency_record: id=0x2f189ac628cc2663e9ddb68468abdd049bef08606a2732ad8c5126820783bb64 lock_key=<operation>:["payment:*","payment:7"] owner=null fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" expires_at=<timestamp>',
         'idempotency_record: id=0xb534731f234f30ed5c1a5761c7ab7afd1e144fe297c39f27ab4e2cb3f992a690 lock_key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null expires_at=<timestamp>',
       ]);
+      await expectJsonReplayed(mysqlRecords({ connection: url, ...TIMEOUTS }), (text) =>
+        connection.query('UPDATE idempotency_record SET response = ? WHERE owner IS NULL', [text]),
+      );
     });
 
     it('transaction locks and their records', async () => {
@@ -411,6 +489,10 @@ it('SQLite', async () => {
     'idempotency_record: key=<operation>:["payment:*","payment:7"] owner=null fingerprint=7fec20496cdc1307703708d8e3e32f55d2c1b088d95ec6d630833642cf13aacd response="plain./w9vIgRraW5kIgZyZXN1bHQiBGRhdGFvIgRwYWlkSQ57AXsC" expires_at=<ms>',
     'idempotency_record: key=<operation>:["payment:*","payment:8"] owner=<token> fingerprint=f676831c4ed5d1f2b9f0cc05116dc19487248022145653f64e3391fe56695596 response=null expires_at=<ms>',
   ]);
+  database.exec('COMMIT');
+  await expectJsonReplayed(sqliteRecords({ filename }), (text) =>
+    database.prepare('UPDATE idempotency_record SET response = ? WHERE owner IS NULL').run(text),
+  );
 });
 
 it('the fingerprint and the spellings of a record of onceInTransaction()', async () => {
@@ -453,6 +535,9 @@ if (hasServer('mongodb')) {
     for (const collection of collections) {
       expect((await collection.indexes())[1]).toMatchObject({ key: { sweepAt: 1 }, expireAfterSeconds: 0 });
     }
+    await expectJsonReplayed(mongodbRecords({ url }), (response) =>
+      client.db().collection('idempotency_record').updateOne({ owner: null }, { $set: { response } }),
+    );
   });
 }
 
