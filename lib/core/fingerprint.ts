@@ -14,6 +14,9 @@ const MAX_BUFFERED_LENGTH = 16_384;
 /** Most strings have only printable ASCII, and quoting them is much faster than `JSON.stringify()`. */
 const MAY_NEED_ESCAPE = /[^ !#-[\]-~]/;
 
+/** The property names of an object, in their own order and sorted, and the text that precedes each sorted value. */
+type Shape = Readonly<Record<'names' | 'sorted' | 'labels', readonly string[]>>;
+
 /**
  * Returns the option `fingerprint` of a manual call.
  *
@@ -47,6 +50,8 @@ export function fingerprintOf(data: unknown, callSite: string, replace?: (value:
   };
   /** The digests of large objects, so that one with many references is encoded once. */
   const digests = new Map<object, string>();
+  /** By their first name. The rows of a list have one shape, whose names are then sorted and quoted once. */
+  const shapes = new Map<string | undefined, Shape>();
   const ancestors: object[] = [];
 
   const encode = (given: unknown): string => {
@@ -57,7 +62,18 @@ export function fingerprintOf(data: unknown, callSite: string, replace?: (value:
     return digests.get(value) ?? encodeObject(value);
   };
 
-  /** Returns `Type(member,…)`, or `#` and the digest of that. */
+  const shapeOf = (object: object): Shape => {
+    const names = Object.getOwnPropertyNames(object);
+    const known = shapes.get(names[0]);
+    if (known?.names.length === names.length && known.names.every((name, index) => name === names[index])) return known;
+    const sorted = names.toSorted();
+    // Unlike `+`, join() yields a flat string, which is quicker to copy.
+    const shape = { names, sorted, labels: sorted.map((name) => [',', encode(name), ','].join('')) };
+    shapes.set(names[0], shape);
+    return shape;
+  };
+
+  /** Returns `Type(member,…)`, or `#` and the digest of that. The members of an object are its names and values. */
   const encodeObject = (object: object): string => {
     if (ancestors.length > MAX_DEPTH) {
       if (new Set(ancestors).size < ancestors.length) refuse('a circular reference');
@@ -65,13 +81,20 @@ export function fingerprintOf(data: unknown, callSite: string, replace?: (value:
     }
     if (Object.getOwnPropertySymbols(object).length > 0) refuse('a property whose name is a symbol');
     const type = Array.isArray(object) && !isDense(object) ? 'SparseArray' : typeOf(object);
-    const members = membersOf(object, type, refuse);
+    const shape = type === 'Object' || type === 'SparseArray' ? shapeOf(object) : undefined;
+    const members = shape?.sorted ?? membersOf(object, type, refuse);
     ancestors.push(object);
     const sorted = type === 'Map' || type === 'Set' ? members.map(encode).sort() : undefined;
     let text = `${type}(`;
     let hash: Hash | undefined;
-    for (let index = 0; index < members.length; index += 1) {
-      text += (index === 0 ? '' : ',') + (sorted?.[index] ?? encode(members[index]));
+    for (let index = 0, isFirst = true; index < members.length; index += 1) {
+      const member: unknown = shape ? (object as Record<string, unknown>)[members[index] as string] : members[index];
+      // An optional field that a deploy adds to a DTO must not change the fingerprint of a request without it. In an
+      // array, `undefined` is an element, and differs from a hole.
+      if (member === undefined && type === 'Object') continue;
+      const label = shape?.labels[index] ?? ',';
+      text += (isFirst ? label.slice(1) : label) + (sorted?.[index] ?? encode(member));
+      isFirst = false;
       if (text.length < MAX_BUFFERED_LENGTH) continue;
       (hash ??= createHash('sha256')).update(text);
       text = '';
@@ -102,16 +125,6 @@ function isDense(array: readonly unknown[]): boolean {
 }
 
 function membersOf(object: object, type: string, refuse: (problem: string) => never): readonly unknown[] {
-  if (type === 'Object' || type === 'SparseArray') {
-    const members: unknown[] = [];
-    for (const name of Object.getOwnPropertyNames(object).sort()) {
-      const value: unknown = Reflect.get(object, name);
-      // An optional field that a deploy adds to a DTO must not change the fingerprint of a request without it. In an
-      // array, `undefined` is an element, and differs from a hole.
-      if (value !== undefined || type === 'SparseArray') members.push(name, value);
-    }
-    return members;
-  }
   if (Array.isArray(object)) return object;
   if (isTemporal(object)) return [String(object)];
   const bytes = bytesOf(object);

@@ -7,7 +7,10 @@ const BUILT_IN = /^(Array|Date|RegExp|Map|Set|Buffer|ArrayBuffer|(Big)?(Int|Uint
 
 /** Returns the built-in type of an object, such as `Array`, `Map` or `Object`. */
 export function typeOf(object: object): string {
-  return Array.isArray(object) ? 'Array' : Object.prototype.toString.call(object).slice('[object '.length, -1);
+  if (Array.isArray(object)) return 'Array';
+  const tag = Object.prototype.toString.call(object);
+  // A literal is much quicker to compare than a slice.
+  return tag === '[object Object]' ? 'Object' : tag.slice('[object '.length, -1);
 }
 
 /** Whether a value is one of `Temporal`, or of a polyfill. Its text shows all of its content. */

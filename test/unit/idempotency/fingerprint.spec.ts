@@ -148,6 +148,32 @@ describe('a fingerprint', () => {
     expect(fingerprint(items)).toBe(digestOf(`Array(#${inner})`));
   });
 
+  it('has the stored format for rows whose names differ slightly', () => {
+    const names = ['id', 'Id', 'é"', '10', '9', '__proto__', 'x'.repeat(9_000), 'y'.repeat(9_000)];
+    const values = [
+      undefined,
+      'A',
+      -0,
+      null,
+      1n,
+      new Date(0),
+      new Set([2, 1]),
+      Object.assign([], { 1: undefined }),
+      {},
+    ];
+    // Every subset of the names, so that some rows have the same first name and the same number of names.
+    const rows = Array.from({ length: 2 ** names.length }, (_, row) =>
+      Object.fromEntries(
+        names.flatMap((name, index) => (row & (2 ** index) ? [[name, values[(row + index) % values.length]]] : [])),
+      ),
+    );
+    const lowercase = (value: unknown): unknown => (typeof value === 'string' ? value.toLowerCase() : value);
+    expect([fingerprint(rows), fingerprintOf(rows, 'test', lowercase)]).toEqual([
+      'de07139d180e3d0d8fcf4909ec848941abf8ea332bf28ce5e3534ace50b76112',
+      'a5c3558a909466e547eca50898e5657587785109d1da29f61ccc9df87a287f08',
+    ]);
+  });
+
   it('compares Temporal values by their type and their text', () => {
     const values = () => [
       ...['2027-01-08', '2027-01-09'].map((day) => Temporal.PlainDate.from(day)),
