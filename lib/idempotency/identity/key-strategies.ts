@@ -22,7 +22,7 @@ import {
 import { callerOrigin, contentOrigin, NO_CALLER, type Origin } from './origin.js';
 import { HEADER_OPERATION } from './record-key.js';
 import { payloadOf } from './request-content.js';
-import { readScope, type IdempotencyScope, type Scope } from './scope.js';
+import { readScope, type IdempotencyScope } from './scope.js';
 
 interface MethodCall {
   readonly self: unknown;
@@ -65,30 +65,37 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
     const scope = incoming && scopeOf(settings, incoming.transport, runtime.settings.scope);
     const name = operation.name.resolve(self);
     runtime.operations.use(name, operation, self as object);
-    const key = await readInput(call, callSite, () => {
-      const [first, ...others] = keysOf({ self, args, request: currentRequestObject });
-      if (first !== undefined && others.length === 0) return first;
-      throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
-    });
-    const payload = await readInput(call, callSite, () => fingerprint?.apply(self, args));
-    if (fingerprint && payload === undefined && incoming === undefined) {
-      throw optionError(
-        callSite,
-        'fingerprint returned undefined, so a repeat with other arguments would be replayed. Return the data to compare, or null if there is none',
-      );
-    }
-    return {
-      operation: name,
-      declaredOperation: operation.name.text,
-      key,
+    try {
+      const [key, ...others] = keysOf({ self, args, request: currentRequestObject });
+      if (key === undefined || others.length > 0)
+        throw new LockKeyError(`${callSite}: the call has several keys. Combine them into one string.`);
+      const payload = fingerprint && (await fingerprint.apply(self, args));
+      if (fingerprint && payload === undefined && incoming === undefined) {
+        throw optionError(
+          callSite,
+          'fingerprint returned undefined, so a repeat with other arguments would be replayed. Return the data to compare, or null if there is none',
+        );
+      }
       // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 has stored its digest.
-      fingerprint: await readInput(call, callSite, () => fingerprintOf(payload ?? undefined, callSite)),
-      equivalent: fingerprint && (payload ?? null) === null ? fingerprintOf(null, callSite) : undefined,
-      ignoresFingerprint,
-      origin: call.bypassesHandler
-        ? NO_CALLER
-        : scope && (await originOf(call, settings, scope, payload === undefined && !ignoresFingerprint)),
-    };
+      const digest = fingerprintOf(payload ?? undefined, callSite);
+      let origin = call.bypassesHandler ? NO_CALLER : undefined;
+      if (scope) {
+        const caller = await readScope(scope, incoming.request, callSite);
+        const comparesContent = payload === undefined && !ignoresFingerprint;
+        origin = comparesContent ? await withContent(caller, call, settings) : callerOrigin(caller);
+      }
+      return {
+        operation: name,
+        declaredOperation: operation.name.text,
+        key,
+        fingerprint: digest,
+        equivalent: fingerprint && (payload ?? null) === null ? fingerprintOf(null, callSite) : undefined,
+        ignoresFingerprint,
+        origin,
+      };
+    } catch (error) {
+      throw errorFor(call, callSite, error);
+    }
   };
   return { operation, identify };
 }
@@ -111,55 +118,60 @@ export function byHeader(headerKey: HeaderKey, settings: Settings): KeyStrategy 
       );
     }
     const owner = scopeOf(settings, 'http', runtime.settings.scope);
-    const read = await readInput(call, callSite, () => readHeaderKey(headerKey, owner, request, callSite));
-    if (read === undefined) return undefined;
-    const refusalFor = fingerprint ? badRequestFor : unsupportedContentFor;
-    const readPayload = () =>
-      fingerprint ? fingerprint.apply(self, args) : webhook ? null : payloadOf(request, callSite);
-    const payload = await readInput(call, callSite, readPayload, refusalFor);
-    return {
-      operation: HEADER_OPERATION,
-      declaredOperation: read.route,
-      key: read.key,
-      sentKey: read.sentKey,
-      ignoresFingerprint,
+    let refusalFor = badRequestFor;
+    try {
+      const read = await readHeaderKey(headerKey, owner, request, callSite);
+      if (read === undefined) return undefined;
       // The owner is a part of the key, so only a further scope is compared.
-      origin: await originOf(call, settings, scope === owner ? 'global' : scope, payload === undefined),
-      ...(await readInput(call, callSite, () => digestsOf(request, payload, callSite), refusalFor)),
-    };
+      const caller = scope === owner ? null : await readScope(scope, incoming.request, callSite);
+      if (!fingerprint) refusalFor = unsupportedContentFor;
+      const payload = await (fingerprint
+        ? fingerprint.apply(self, args)
+        : webhook
+          ? null
+          : payloadOf(request, callSite));
+      return {
+        operation: HEADER_OPERATION,
+        declaredOperation: read.route,
+        key: read.key,
+        sentKey: read.sentKey,
+        ignoresFingerprint,
+        origin: payload === undefined ? await withContent(caller, call, settings) : callerOrigin(caller),
+        ...digestsOf(request, payload, callSite),
+      };
+    } catch (error) {
+      throw errorFor(call, callSite, error, refusalFor);
+    }
   };
   return { identify };
 }
 
-async function originOf(
-  call: MethodCall,
-  { shared, callSite }: Settings,
-  scope: Scope,
-  comparesContent: boolean,
-): Promise<Origin> {
-  const { request, content } = call.incoming as Incoming;
-  const caller = callerOrigin(await readInput(call, callSite, () => readScope(scope, request, callSite)));
-  if (!comparesContent) return caller;
-  // Methods that share their records can have requests of different forms.
-  const read = async () => contentOrigin(await content(), callSite, shared ? ` for ${callSite}` : '');
-  return { ...caller, ...(await readInput(call, callSite, read, unsupportedContentFor)) };
+/** Returns the origin of a call whose request is compared in place of a fingerprint. */
+async function withContent(caller: string | null, call: MethodCall, { shared, callSite }: Settings): Promise<Origin> {
+  try {
+    // Methods that share their records can have requests of different forms.
+    const content = contentOrigin(
+      await (call.incoming as Incoming).content(),
+      callSite,
+      shared ? ` for ${callSite}` : '',
+    );
+    return { ...callerOrigin(caller), ...content };
+  } catch (error) {
+    throw errorFor(call, callSite, error, unsupportedContentFor);
+  }
 }
 
-/** Reads a key or a payload. If that of an HTTP request is unusable, the client receives a 4xx status. */
-async function readInput<T>(
+/** Returns the error for an unusable key or payload. The client of an HTTP request receives a 4xx status. */
+function errorFor(
   { runtime, request }: MethodCall,
   callSite: string,
-  read: () => T | Promise<T>,
+  cause: unknown,
   refusalFor = badRequestFor,
-): Promise<T> {
-  try {
-    return await read();
-  } catch (cause) {
-    const refusal = request && refusalFor(cause);
-    if (refusal === undefined) throw cause;
-    logRefusal(runtime, callSite, refusal);
-    throw refusal;
-  }
+): unknown {
+  const refusal = request && refusalFor(cause);
+  if (refusal === undefined) return cause;
+  logRefusal(runtime, callSite, refusal);
+  return refusal;
 }
 
 function unsupportedContentFor(cause: unknown): HttpException | undefined {

@@ -33,7 +33,7 @@ export interface HttpRequest {
 export async function payloadOf(context: ExecutionContext, callSite: string): Promise<[unknown, unknown[]]> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const { headers, body, readableEnded } = request;
-  const uploads = await uploadsOf(request, callSite);
+  const uploads = request.file || request.files ? await uploadsOf(request, callSite) : [];
   // Express 4 sets an empty object for a body that it has not parsed.
   const isUnparsed =
     body === undefined || (readableEnded === false && isObject(body) && Object.keys(body).length === 0);
