@@ -40,7 +40,12 @@ export async function toData(
 ): Promise<unknown> {
   const data = serialize ? await serialize(result) : result;
   refuseMissingReturn('serialize', result, data, callSite);
-  const { size, nonData: problem } = examine(data, serialize ? 'serialize(result)' : 'result', maxSize);
+  return checkData(data, serialize ? 'serialize(result)' : 'result', callSite, maxSize);
+}
+
+/** Returns `data`, or throws as {@link toData} does. */
+export function checkData(data: unknown, path: string, callSite: string, maxSize: number): unknown {
+  const { size, nonData: problem } = examine(data, path, maxSize);
   checkSize(size, maxSize);
   if (problem === undefined) return data;
   throw optionError(

@@ -5,7 +5,6 @@ import { DEFAULT_SHUTDOWN_TIMEOUT } from '../core/engine/calls/grace-period.js';
 import type { LockTelemetry } from '../core/engine/reporting/lock-telemetry.js';
 import { checkFingerprint } from '../core/fingerprint.js';
 import {
-  DEFAULT_TTL_MS,
   hasMethod,
   isObject,
   nested,
@@ -358,22 +357,6 @@ const MODULE_RULES = {
 
 export type IdempotencySettings = Values<typeof MODULE_RULES>;
 type CallSettings = Values<typeof SHARED_RULES> & { readonly store?: string };
-
-/** The settings of a call, with the defaults that depend on its store. */
-export type ResolvedCallSettings = CallSettings & { readonly lockTtl: number; readonly wait: number };
-
-/** The time that a waiting call has to take over from a crashed process. */
-const TAKEOVER_MARGIN_MS = 10_000;
-
-export function withStoreDefaults(
-  settings: CallSettings,
-  store: RecordStore,
-  minDefaultWait = 0,
-): ResolvedCallSettings {
-  const { defaultTtl = DEFAULT_TTL_MS } = store;
-  const { lockTtl = defaultTtl, wait = Math.max(minDefaultWait, defaultTtl + TAKEOVER_MARGIN_MS) } = settings;
-  return { ...settings, lockTtl, wait };
-}
 
 export function readModuleOptions(options: IdempotencyModuleOptions): IdempotencySettings {
   return readOptions(

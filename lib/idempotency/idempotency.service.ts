@@ -7,7 +7,7 @@ import { keepEmitted } from '../nest/decorators/emit-result.js';
 import { refuseManualStream } from '../nest/decorators/promised-stream.js';
 import { DEFAULT_STORE, readFingerprint, type IdempotencyOptions } from './idempotency-options.js';
 import { IdempotencyRuntime } from './records/idempotency-runtime.js';
-import { checkResult, execute, type Execution } from './records/outcome.js';
+import { execute } from './records/outcome.js';
 import { RecordLookup, type IdempotencyRecord, type IdempotencyRecordOptions } from './records/record-lookup.js';
 
 const RECORD_RULES = {
@@ -59,8 +59,7 @@ export class IdempotencyService {
     const fingerprint = fingerprintOf(readFingerprint(given, callSite), callSite);
     const body = () =>
       this.runtime.watch({ options: given, callSite }, undefined, async () => keepEmitted(await run()));
-    const checked = async (): Promise<Execution> =>
-      checkResult(await execute(body), (result) => refuseManualStream(result, callSite));
+    const checked = () => execute(body, (result) => refuseManualStream(result, callSite));
     return this.runtime.run({ key, fingerprint, options: given, callSite, execute: checked });
   }
 

@@ -13,7 +13,7 @@ import { isObservableInstance, type Method } from '../nest/method-decorator.js';
 import { isEventHandler, isFieldResolver, transportsOf } from '../nest/nest-internals.js';
 import { injectedRef } from '../nest/runtime-ref.js';
 import type { HttpResponse } from './http/http-internals.js';
-import { isInsideAnyHandler, isInsideHandler, runRequest } from './http/route-handler.js';
+import { isInsideAnyHandler, isInsideHandler, runRequest, type RouteCall } from './http/route-handler.js';
 import type { IdempotencyOptions } from './idempotency-options.js';
 import type { CallIdentity } from './identity/call-identity.js';
 import { omissionError, serviceOmissions, type Declaration } from './identity/declaration.js';
@@ -22,7 +22,7 @@ import type { Identify } from './identity/key-strategies.js';
 import { contextInServiceError, type Operation } from './identity/operation.js';
 import { IDEMPOTENCY_RUNTIME, type IdempotencyRuntimeRef } from './records/idempotency-runtime.js';
 import type { IdempotentCall, LeaseState } from './records/idempotent-call.js';
-import { checkResult, execute, type Execution } from './records/outcome.js';
+import { execute, type Execution } from './records/outcome.js';
 
 /** One use of `@Idempotent()`. */
 interface IdempotentMethod extends Declaration {
@@ -118,16 +118,17 @@ export function wrap(
       current
         ? warnIfHung({ request: current, callSite, key: identity.key, clock: runtime.settings.clock, ...lease }, body)
         : body();
-    const call: IdempotentCall = {
+    const call: RouteCall = {
+      recordsRefusals,
       options,
       callSite,
       args,
       hasClientLeft: current && isAwaitedOverHttp(current) ? () => current.hasLostCaller : undefined,
-      execute: async (lease) => checkResult(await execute(() => watchedBody(lease), probe), refuseLostValues),
+      execute: (lease) => execute(() => watchedBody(lease), refuseLostValues, probe),
       // Last, because V8 is much slower at adding properties after a spread.
       ...identity,
     };
-    if (current && response) return runRequest(runtime, { recordsRefusals, ...call }, current, response);
+    if (current && response) return runRequest(runtime, call, current, response);
     if (lockScope === undefined) return runtime.run(call);
     return lockScope.hold(id, (deliver) => runtime.run(isHandler ? unlessFailed(call, current) : call, deliver));
   };

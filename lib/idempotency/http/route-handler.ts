@@ -32,7 +32,7 @@ const TRANSIENT_CLIENT_ERRORS = [401, 408, 423, 425, 429, 499];
 const isRetryableStatus = (status: number): boolean => status >= 500 || TRANSIENT_CLIENT_ERRORS.includes(status);
 const isRefusalStatus = (status: number): boolean => status >= 400 && !isRetryableStatus(status);
 
-interface RouteCall extends IdempotentCall {
+export interface RouteCall extends IdempotentCall {
   /**
    * Whether a final 4xx response is recorded. A client can try again with a new `header()` key, but the key of a
    * payment or an order never changes.
@@ -127,7 +127,7 @@ async function replayOrExecute(
     check();
     return () => stops.forEach((stop) => stop());
   };
-  const found = await runtime.acquire({ cancellation, ...call });
+  const found = await runtime.acquire(call, cancellation);
   if (found.kind === 'response') {
     runtime.report('replayed', call);
     replaceResponse(response, found);

@@ -22,7 +22,7 @@ import {
 } from '../../core/errors/index.js';
 import { escapingLogger } from '../../core/escaping-logger.js';
 import { canonicalKey } from '../../core/keys/index.js';
-import { optionError } from '../../core/options/index.js';
+import { DEFAULT_TTL_MS, optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS, takeover } from '../../core/runtime/lock-runtime.js';
 import { logListenerErrors, publishEvents, startupLog } from '../../nest/event-reporting.js';
 import { RequestAbandoned, type CurrentRequest } from '../../nest/interceptors/current-request.js';
@@ -42,15 +42,13 @@ import { WaitGroup } from '../../utils/wait-group.js';
 import {
   DEFAULT_STORE,
   readCallOptions,
-  withStoreDefaults,
   type IdempotencyOptions,
-  type ResolvedCallSettings,
   type IdempotencySettings,
 } from '../idempotency-options.js';
 import { OperationNames } from '../identity/operation.js';
 import { recordKeyOf } from '../identity/record-key.js';
 import { acquisitionOf, type Acquisition } from './acquisition.js';
-import { CallQueue, type Call, type QueueContext } from './call-queue.js';
+import { CallQueue, type Call, type QueueContext, type Turn } from './call-queue.js';
 import { CallRecord, type RecordContext } from './call-record.js';
 import type { IdempotentCall } from './idempotent-call.js';
 import { outageReporter } from './outage-reporter.js';
@@ -62,16 +60,8 @@ import { RunningCalls } from './running-calls.js';
 
 /** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
 const CLOSE_TIMEOUT_MS = 2_000;
-
-/** Where a call asks for its record. */
-interface RecordRequest {
-  /** Identifies the store and the key. */
-  readonly id: string;
-  readonly recordKey: string;
-  readonly formerKey: Call['formerKey'];
-  readonly backend: RecordBackend;
-  readonly settings: ResolvedCallSettings;
-}
+/** The time that a waiting call has to take over from a crashed process. */
+const TAKEOVER_MARGIN_MS = 10_000;
 
 const subjectOf = ({ key, declaredOperation, options }: IdempotentCall): IdempotencyEventSubject => ({
   key,
@@ -149,7 +139,14 @@ export class IdempotencyRuntime {
     const found = await this.acquire(call);
     if (found.kind !== 'acquired') return this.replay(call, found);
     const execution = await found.execute();
-    return deferErrors(resultOf(execution), this.settle(call, found, execution, deliver));
+    const { state, outcome } = execution;
+    const isRecorded =
+      state === 'refused' || (state !== 'skipped' && found.shouldRecord(outcome, state === 'completed'));
+    const stored = isRecorded ? toStored(execution, options, callSite, this.settings.maxSize) : undefined;
+    const settled = this.settle(call, found, execution, stored, deliver);
+    // Plain data has no stream or promise that could fail meanwhile.
+    const isPlain = !(stored instanceof Promise) && stored?.kind === 'result';
+    return await (isPlain ? settled : deferErrors(resultOf(execution), settled));
   }
 
   /**
@@ -189,24 +186,20 @@ export class IdempotencyRuntime {
 
   /** Records an execution or frees its key, and returns what the caller receives. */
   private async settle(
-    { key, options, callSite }: IdempotentCall,
+    { key, options }: IdempotentCall,
     acquisition: Acquisition,
     execution: Execution,
+    stored: StoredOutcome | Promise<StoredOutcome> | undefined,
     deliver: Deliver | undefined,
   ): Promise<unknown> {
-    const { state, outcome } = execution;
-    const isRecorded =
-      state === 'refused' || (state !== 'skipped' && acquisition.shouldRecord(outcome, state === 'completed'));
     // Encoded now, because an interceptor may modify the result.
-    const write = isRecorded
-      ? acquisition.prepare(await toStored(execution, options, callSite, this.settings.maxSize))
-      : undefined;
-    const hasSucceeded = await deliver?.(attempt(() => Promise.resolve(unwrap(execution))));
+    const write = stored && acquisition.prepare(stored instanceof Promise ? await stored : stored);
+    const hasSucceeded = deliver && (await deliver(attempt(() => Promise.resolve(unwrap(execution)))));
     if (write === undefined) {
       await acquisition.release();
       return unwrap(execution);
     }
-    const failedLater = hasSucceeded === false && 'result' in outcome;
+    const failedLater = hasSucceeded === false && 'result' in execution.outcome;
     const winner = await (failedLater ? acquisition.prepare(FAILED_LATER) : write)();
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
@@ -215,38 +208,25 @@ export class IdempotencyRuntime {
    * Waits until the key has a completed record, or this call may run its callback. Reports the outcome of the call only
    * if that wait fails.
    */
-  async acquire(call: IdempotentCall): Promise<Acquisition | StoredOutcome> {
-    const given = readCallOptions(this.settings, call.options, call.callSite);
-    const backend = this.backendOf(given.store ?? DEFAULT_STORE, call.callSite);
-    // An event must outlast an outage, or a first call that waits for its lock and then fails.
-    const settings = withStoreDefaults(given, backend.store, mayWaitLong() ? EVENT_WAIT_MS : 0);
-    const [key, sentKey] = [canonicalKey(call.key), call.sentKey ?? call.key];
-    const recordKey = this.recordKeyOf(call.operation, key);
-    const formerKey = sentKey === key ? undefined : this.recordKeyOf(call.operation, sentKey);
-    const id = JSON.stringify([backend.name, recordKey]);
-    this.running.refuseNested(id, call);
-    try {
-      return await (heldBack() ?? this.acquireRecord(call, { id, recordKey, formerKey, backend, settings }));
-    } catch (error) {
-      if (error instanceof LockShutdownError) await heldBack();
-      this.report(outcomeOfFailedWait(error, call.options.signal), call);
-      throw error;
-    }
-  }
-
-  private async acquireRecord(
-    idempotentCall: IdempotentCall,
-    { id, recordKey, formerKey, backend, settings }: RecordRequest,
-  ): Promise<Acquisition | StoredOutcome> {
-    const { key, fingerprint, options, execute } = idempotentCall;
-    const { lockTtl, maxHold, wait, maxWaiters, retain, storeIf } = settings;
-    const record = new CallRecord(recordKey, idempotentCall, this.recordContext);
+  async acquire(call: IdempotentCall, cancellation = call.cancellation): Promise<Acquisition | StoredOutcome> {
+    const { key, fingerprint, options, callSite } = call;
+    const settings = readCallOptions(this.settings, options, callSite);
+    const backend = this.backendOf(settings.store ?? DEFAULT_STORE, callSite);
     const records = backend.store;
+    const { defaultTtl = DEFAULT_TTL_MS } = records;
+    // An event must outlast an outage, or a first call that waits for its lock and then fails.
+    const defaultWait = Math.max(mayWaitLong() ? EVENT_WAIT_MS : 0, defaultTtl + TAKEOVER_MARGIN_MS);
+    const { lockTtl = defaultTtl, wait = defaultWait, maxHold, maxWaiters, retain, storeIf } = settings;
+    const [canonical, sentKey] = [canonicalKey(key), call.sentKey ?? key];
+    const recordKey = this.recordKeyOf(call.operation, canonical);
+    const id = `${backend.name.length}:${backend.name}${recordKey}`;
+    this.running.refuseNested(id, call);
+    const record = new CallRecord(recordKey, call, this.recordContext);
     const { signal } = options;
     const owner = ownerToken();
-    const call: Call = {
+    const queued: Call = {
       key,
-      formerKey,
+      formerKey: sentKey === canonical ? undefined : this.recordKeyOf(call.operation, sentKey),
       owner,
       fingerprint,
       accepts: (other) => record.mayAccept(other),
@@ -254,8 +234,8 @@ export class IdempotencyRuntime {
       maxHold,
       wait,
       maxWaiters,
-      cancellation: signal ? (cancel) => onAbort(signal, () => cancel(signal.reason)) : idempotentCall.cancellation,
-      hasClientLeft: idempotentCall.hasClientLeft,
+      cancellation: signal ? (cancel) => onAbort(signal, () => cancel(signal.reason)) : cancellation,
+      hasClientLeft: call.hasClientLeft,
       abandon: () => this.cleaner.abandon(this.cleanableOf(backend), recordKey, owner, lockTtl),
       onRetry: (failed, cause) =>
         this.warnThrottled(
@@ -272,17 +252,26 @@ export class IdempotencyRuntime {
             `overloaded or unavailable: ${detailOf(cause)}`,
         ),
     };
-    // The factory or the hook of a provider can call before the module's own onModuleInit().
-    if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
-    signal?.throwIfAborted();
-    if (this.closing.signal.aborted) throw new LockShutdownError(key);
-    const createQueue = () => new CallQueue(this.queueContext, backend, recordKey, () => void this.queues.delete(id));
-    const turn = await this.queues.getOrInsertComputed(id, createQueue).join(call);
-    if (turn.state === 'completed') return record.outcomeFor(turn);
+    let turn: Turn;
+    try {
+      const held = heldBack();
+      if (held) await held;
+      // The factory or the hook of a provider can call before the module's own onModuleInit().
+      if (!backend.isOpen && !this.closing.signal.aborted) await this.start();
+      signal?.throwIfAborted();
+      if (this.closing.signal.aborted) throw new LockShutdownError(key);
+      const createQueue = () => new CallQueue(this.queueContext, backend, recordKey, () => void this.queues.delete(id));
+      turn = await this.queues.getOrInsertComputed(id, createQueue).join(queued);
+      if (turn.state === 'completed') return record.outcomeFor(turn);
+    } catch (error) {
+      if (error instanceof LockShutdownError) await heldBack();
+      this.report(outcomeOfFailedWait(error, signal), call);
+      throw error;
+    }
 
     let hasReported = false;
     const reportDuplicate = (reason: DuplicateReason): void => {
-      if (!hasReported) this.events.emit('possibleDuplicate', { ...subjectOf(idempotentCall), reason });
+      if (!hasReported) this.events.emit('possibleDuplicate', { ...subjectOf(call), reason });
       hasReported = true;
     };
     if (turn.isTakeover) {
@@ -294,7 +283,7 @@ export class IdempotencyRuntime {
 
     // A renewal or a shutdown does not run in the async context of the call.
     const caller = new AsyncResource('IdempotentCall');
-    const lease = new RecordLease(this.settings.clock, backend, recordKey, call, turn.validUntil, {
+    const lease = new RecordLease(this.settings.clock, backend, recordKey, queued, turn.validUntil, {
       onPossibleDuplicate: (reason, warning) =>
         caller.runInAsyncScope(() => {
           if (warning !== undefined) this.logger.warn(`${record.subject}: ${warning}${lease.failureNote}`);
@@ -313,9 +302,9 @@ export class IdempotencyRuntime {
       storeIf,
       logger: this.logger,
       execute: async () => {
-        const run = () => this.running.run(id, () => execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked }));
+        const run = () => this.running.run(id, () => call.execute({ ttl: lockTtl, isHeld: () => !lease.isRevoked }));
         const execution = await (turn.isTakeover || turn.hasWaited ? takeover.run(true, run) : run());
-        this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', idempotentCall);
+        this.report(execution.state === 'skipped' ? 'cancelled' : 'executed', call);
         return execution;
       },
       beforeWrite: () => {

@@ -2,7 +2,7 @@ import * as common from '@nestjs/common';
 import { HttpException } from '@nestjs/common';
 import { IdempotencyNotReplayableError, isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { isObject } from '../../core/options/index.js';
-import { fromData, toData, type ResultCodec } from '../../core/result-codec.js';
+import { checkData, fromData, toData, type ResultCodec } from '../../core/result-codec.js';
 import type { BodyProbe } from '../../nest/decorators/body-probe.js';
 import { findNonData } from '../../utils/plain-data.js';
 
@@ -79,26 +79,27 @@ function errorCodeOf(error: object): { readonly errorCode?: unknown } {
   return 'errorCode' in error && error.errorCode !== undefined ? { errorCode: error.errorCode } : {};
 }
 
-/** Runs a callback. Never rejects. */
-export async function execute(body: () => unknown, probe?: BodyProbe): Promise<Execution> {
+/** Runs a callback, and refuses its result if `check` throws for it. Never rejects. */
+export async function execute(
+  body: () => unknown,
+  check?: (result: unknown) => unknown,
+  probe?: BodyProbe,
+): Promise<Execution> {
   const progress = { withheld: false, completed: false };
   const isSkipped = (): boolean => progress.withheld && !progress.completed;
+  let outcome: Execution['outcome'];
   try {
-    const result = await (probe ? probe.observe(progress, body) : body());
-    return { state: isSkipped() ? 'skipped' : 'completed', outcome: { result } };
+    outcome = { result: await (probe ? probe.observe(progress, body) : body()) };
   } catch (error) {
-    if (isSkipped()) return { state: 'skipped', outcome: { error } };
+    outcome = { error };
     // A lost lock leaves the effect in place. A rollback or a failed commit does not.
     const completed = progress.completed && isLockError(error, LockErrorCode.Lost) && !error.rolledBack;
-    return { state: completed ? 'completed' : 'failed', outcome: { error } };
+    if (!completed && !isSkipped()) return { state: 'failed', outcome };
   }
-}
-
-/** Refuses a completed execution if `check` throws for its result. */
-export function checkResult(execution: Execution, check: (result: unknown) => unknown): Execution {
+  if (isSkipped()) return { state: 'skipped', outcome };
   try {
-    if (execution.state === 'completed') check(resultOf(execution));
-    return execution;
+    check?.('result' in outcome ? outcome.result : undefined);
+    return { state: 'completed', outcome };
   } catch (error) {
     return { state: 'refused', outcome: { error } };
   }
@@ -115,13 +116,13 @@ export function resultOf({ outcome }: Execution): unknown {
   return 'result' in outcome ? outcome.result : undefined;
 }
 
-/** Converts a result, or an error that `storeIf` has selected, for its record. Never rejects. */
-export async function toStored(
+/** Converts a result, or an error that `storeIf` has selected, for its record. Only `serialize` makes it a promise. */
+export function toStored(
   { state, outcome }: Execution,
   codec: ResultCodec,
   callSite: string,
   maxSize: number,
-): Promise<StoredOutcome> {
+): StoredOutcome | Promise<StoredOutcome> {
   if ('error' in outcome) {
     const { error } = outcome;
     if (state === 'refused') return notReplayable(String(error));
@@ -135,10 +136,13 @@ export async function toStored(
       ...errorCodeOf(error),
     };
   }
+  const stored = (data: unknown): StoredOutcome => ({ kind: 'result', data });
+  const refused = (error: unknown) => notReplayable(error instanceof RangeError ? error.message : String(error));
+  if (codec.serialize) return toData(outcome.result, codec, callSite, maxSize).then(stored, refused);
   try {
-    return { kind: 'result', data: await toData(outcome.result, codec, callSite, maxSize) };
+    return stored(checkData(outcome.result, 'result', callSite, maxSize));
   } catch (error) {
-    return notReplayable(error instanceof RangeError ? error.message : String(error));
+    return refused(error);
   }
 }
 
