@@ -2,7 +2,7 @@
 
 /** Returns the index of the network on which a process makes the most calls in a given time, and so warms up. */
 export function nearestOf({ networks }) {
-  const roundTrips = networks.map(({ roundTrip }) => roundTrip);
+  const roundTrips = networks.map(({ roundTrip }) => roundTrip ?? 0);
   return roundTrips.indexOf(Math.min(...roundTrips));
 }
 
