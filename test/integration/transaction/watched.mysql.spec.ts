@@ -97,6 +97,15 @@ describe('the check of the snapshot', () => {
     await expect(lockAfterAnotherHolder(await connect(...statements))).rejects.toMatchObject({ reason: 'conflict' });
   });
 
+  it.each(['-- note\n%s', '# note\n%s', '/* one */ /* two */ %s', '/*! %s */'])(
+    'remains after a commit and a begin that are sent together, as in %j',
+    async (form) => {
+      const tx = await connect(COMMITTED, 'BEGIN');
+      await Promise.all(['COMMIT', 'START TRANSACTION'].map((text) => tx.query(form.replace('%s', text))));
+      await expect(lockAfterAnotherHolder(tx)).rejects.toMatchObject({ reason: 'conflict' });
+    },
+  );
+
   it('remains after a level that the server has refused', async () => {
     const tx = await connect('BEGIN');
     await expect(tx.query(COMMITTED)).rejects.toMatchObject({ errno: 1568 });

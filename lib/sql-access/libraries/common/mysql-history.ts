@@ -16,10 +16,11 @@ export interface SeenTransaction {
   isOpen(): boolean;
 }
 
-const BOUNDARY =
-  /^\s*(?:\/\*(?:(?!\*\/).)*\*\/\s*)?(?:begin(?!\s+not\b)|start\s+transaction|commit|rollback)\b(\s+(?:work\s+)?to\b)?/is;
-/** A procedure, or one of several statements, can begin a transaction too. */
-const OPAQUE = /^\s*(?:call|execute)\b|;\s*\S/i;
+const LEADING_COMMENTS = /^(?:\s|(?:--|#).*|\/\*[^]*?\*\/)*/;
+const BOUNDARY = /^(?:begin(?!\s+not\b)|start\s+transaction|commit|rollback)\b(\s+(?:work\s+)?to\b)?/i;
+/** A procedure, an executable comment or one of several statements can begin a transaction too. */
+const OPAQUE = /\b(?:call|execute|begin|start|commit|rollback)\b/i;
+const SEVERAL = /;\s*\S/;
 const MARK = /\/\* nestjs_distributed_lock [\w-]{36} \*\//;
 const EXPLICIT = MYSQL_STATUS.inTransaction | MYSQL_STATUS.autocommit;
 
@@ -53,7 +54,7 @@ export class MysqlHistory {
   constructor(private readonly status: () => number | undefined) {}
 
   note(sql: string, { kind, level }: Step): void {
-    const boundary = BOUNDARY.exec(sql);
+    const boundary = BOUNDARY.exec(sql.replace(LEADING_COMMENTS, ''));
     const isOpen = this.#isOpen();
     if (boundary || kind === 'commit' || kind === 'rollback') {
       this.#interruptions += 1;
@@ -61,7 +62,8 @@ export class MysqlHistory {
     } else if (!isOpen) this.#level = undefined;
     // Within a transaction, the server refuses to set it.
     this.#nextLevel = isOpen ? undefined : level;
-    if ((this.#level ?? this.#nextLevel) && OPAQUE.test(sql)) this.#level = this.#nextLevel = undefined;
+    if ((this.#level ?? this.#nextLevel) && (SEVERAL.test(sql) || (!boundary && OPAQUE.test(sql))))
+      this.#level = this.#nextLevel = undefined;
     const mark = marks.size > 0 ? MARK.exec(sql)?.[0] : undefined;
     if (mark !== undefined && marks.has(mark)) marks.set(mark, this.#current());
   }
