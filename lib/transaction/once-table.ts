@@ -11,6 +11,7 @@ import { readText } from '../sql-access/results.js';
 import type { Row } from '../sql-access/tables/declaration.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import { watchedPools } from './mysql-transaction-lock.js';
+import { ABORTED_TRANSACTION } from './postgres-transaction-lock.js';
 import { ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { rowsOf, type Extras } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
@@ -65,6 +66,7 @@ const POSTGRES: RecordStatements = {
     const key = canonicalKey(spelled);
     const idOf = (each: string): string => `decode('${hexHash(each)}', 'hex')`;
     let rows: readonly Row[] = [];
+    let rowError: unknown;
     const runLast = async (outcome: string): Promise<readonly Row[]> => {
       const reply = session.query(
         `WITH outcome AS (${outcome}), reserved AS (
@@ -77,9 +79,16 @@ const POSTGRES: RecordStatements = {
            AND result <> '' AND expires_at > clock_timestamp() LIMIT 1
          ), '') AS result FROM outcome`,
       );
-      return (rows = rowsOf(await reserve(reply, key), CALL_SITE));
+      const reserved = await reserve(reply, key).catch((error: unknown) => {
+        if ((serverError(error).state ?? ABORTED_TRANSACTION) !== ABORTED_TRANSACTION) rowError = error;
+        throw error;
+      });
+      return (rows = rowsOf(reserved, CALL_SITE));
     };
-    await lockInSession(session, [`once:${key}`], settings, { ...early, runLast });
+    await lockInSession(session, [`once:${key}`], settings, { ...early, runLast }).catch((error: unknown) => {
+      // An error of the row, such as a deadlock, is no outage of the lock. Applications retry on the driver's code.
+      throw rowError ?? error;
+    });
     return readResult(rows, key);
   },
   write: (table, id, result, ms) =>

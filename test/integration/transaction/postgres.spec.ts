@@ -121,6 +121,16 @@ it.each([false, true])(
   },
 );
 
+it("passes on the driver's error for the row of a record, on which an application retries", async () => {
+  const [tx, other, key] = [await begin(), await begin(), randomUUID()];
+  await onceInTransaction(other, key, () => 'first');
+  await other.query('COMMIT');
+  await other.query(`BEGIN; SELECT FROM distributed_lock_once WHERE key = '${key}' FOR UPDATE`);
+  await tx.query('SET LOCAL lock_timeout = 50');
+  await expect(onceInTransaction(tx, key, () => 'second')).rejects.toMatchObject({ code: '55P03' });
+  await other.query('ROLLBACK');
+});
+
 it('takes no key of onceInTransaction() before its turn, which would change the order of the locks', async () => {
   const [tx, other, callback, key] = [await begin(), await begin(), new Gate(), randomUUID()];
   const first = onceInTransaction(tx, randomUUID(), () => callback.pass());
