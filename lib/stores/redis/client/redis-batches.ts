@@ -135,19 +135,20 @@ export class ScriptBatches {
 
   #sendBatch(calls: readonly BatchedCall[]): Promise<unknown> {
     const keys: string[] = [];
-    const args = [''];
+    const args: string[] = [];
+    let plan = '';
     calls.forEach((call, index) => {
       if (repeats(call, calls[index - 1])) {
-        args[0] += '+';
+        plan += '+';
         keys.push(call.keys[0] as string, call.keys[1] as string);
         args.push(call.args[0] as string);
       } else {
-        args[0] += `${this.script.members.indexOf(call.script) + 1}${call.keys.length}${call.args.length}`;
+        plan += `${this.script.members.indexOf(call.script) + 1}${call.keys.length}${call.args.length}`;
         keys.push(...call.keys);
         args.push(...call.args);
       }
     });
-    return this.send(this.script, keys, args);
+    return this.send(this.script, keys, [plan, ...args]);
   }
 }
 
