@@ -68,17 +68,17 @@ const POSTGRES: RecordStatements = {
     let rows: readonly Row[] = [];
     let rowError: unknown;
     const runLast = async (outcome: string): Promise<readonly Row[]> => {
-      const reply = session.query(
-        `WITH outcome AS (${outcome}), reserved AS (
-           INSERT INTO ${table} (id, key, result, expires_at)
-           SELECT ${idOf(key)}, ${displayText(`'${hexText(key)}'`)}, '', clock_timestamp() FROM outcome WHERE held
-           ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false
-         )
-         SELECT code, message, taken, coalesce((
-           SELECT result FROM ${table} WHERE id IN (${idOf(key)}, ${idOf(spelled)})
-           AND result <> '' AND expires_at > clock_timestamp() LIMIT 1
-         ), '') AS result FROM outcome`,
-      );
+      const insert = `INSERT INTO ${table} (id, key, result, expires_at)
+        SELECT ${idOf(key)}, ${displayText(`'${hexText(key)}'`)}, '', clock_timestamp() FROM outcome WHERE held
+        ON CONFLICT (id) DO UPDATE SET id = excluded.id WHERE false`;
+      const select = `SELECT code, message, taken, coalesce((
+          SELECT result FROM ${table} WHERE id IN (${idOf(key)}, ${idOf(spelled)})
+          AND result <> '' AND expires_at > clock_timestamp() LIMIT 1
+        ), '') AS result FROM outcome`;
+      const start = `WITH outcome AS (${outcome})`;
+      const reply = session.mayNestQueries
+        ? session.execute(`${start} ${insert}`).then(() => session.query(`${start} ${select}`))
+        : session.query(`${start}, reserved AS (${insert}) ${select}`);
       const reserved = await reserve(reply, key).catch((error: unknown) => {
         if ((serverError(error).state ?? ABORTED_TRANSACTION) !== ABORTED_TRANSACTION) rowError = error;
         throw error;

@@ -8,6 +8,6 @@ export function adapter(db: unknown): Client | undefined {
     placeholders: 'native',
     query: ({ sql, values }) => db.query(sql, values),
     execute: ({ sql, values }) => db.execute(sql, values),
-    transaction: () => ({ connection: db, origin: db, isKnownOpen: false }),
+    transaction: () => ({ connection: db, origin: db, isKnownOpen: false, mayNestQueries: true }),
   };
 }

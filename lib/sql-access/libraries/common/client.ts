@@ -76,6 +76,8 @@ export interface Transaction {
   readonly isKnownOpen: boolean;
   /** Whether the server's last reply came from an open transaction, and no statement has been sent since. */
   readonly isStillOpen?: () => boolean;
+  /** Whether it may run a query as a subquery, which cannot write. The documented adapter for Prisma 8 does. */
+  readonly mayNestQueries?: boolean;
 }
 
 /** How a library connects: through a driver's `pool`, or with `settings` of its own. */
