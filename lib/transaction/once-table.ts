@@ -86,7 +86,7 @@ const POSTGRES: RecordStatements = {
       return (rows = rowsOf(reserved, CALL_SITE));
     };
     await lockInSession(session, [`once:${key}`], settings, { ...early, runLast }).catch((error: unknown) => {
-      // An error of the row, such as a deadlock, is no outage of the lock. Applications retry on the driver's code.
+      // The lock would report an error of the row, such as a deadlock, as an outage. Retries need the driver's code.
       throw rowError ?? error;
     });
     return readResult(rows, key);

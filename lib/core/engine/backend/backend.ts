@@ -29,6 +29,7 @@ export class Backend extends NamedStore<LockStore> {
     return ttl ?? this.store.defaultTtl ?? DEFAULT_TTL_MS;
   }
 
+  /** Remembers a release that no call awaits, so that this process's next call for the key is not refused for it. */
   noteBackgroundRelease(key: string, release: Promise<unknown>): void {
     const releases = this.backgroundReleases;
     const earlier = releases.get(key);

@@ -12,7 +12,7 @@ interface RetentionListener {
 export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
-  /** The retained leases that have been lost. They only await their release, and block no caller. */
+  /** The retained leases that have been lost, and block no caller while they await their release. Created lazily. */
   #lost: Set<Lease> | undefined;
   #exclusive: Lease | undefined;
   /** The newest lease of readers for each ttl. Most keys never have one, so it is created for the first. */
