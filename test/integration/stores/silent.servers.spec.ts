@@ -10,6 +10,7 @@ import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresStore } from '../../../lib/stores/sql/postgres/index.js';
 import { TestEngine } from '../../support/test-engine.js';
+import { block } from '../../support/time.js';
 
 // Accepts connections, and never replies.
 const sockets = new Set<Socket>();
@@ -62,8 +63,7 @@ const stores: Record<string, Silent> = {
   mysql: {
     make: (connectTimeout: number) => mysqlStore({ connection: `mysql://${host()}/app`, connectTimeout }),
     call: NOT_MADE,
-    // The library may be the first to give up.
-    open: /mysql at 127.0.0.1:\d+\/app( within 1500 ms|: connect ETIMEDOUT)/,
+    open: /no connection to mysql at 127.0.0.1:\d+\/app within 1500 ms/,
   },
   mongodb: {
     make: (connectTimeout: number) => mongodbStore({ url: `mongodb://${host()}/app`, connectTimeout }),
@@ -86,8 +86,13 @@ describe.each(Object.entries(stores))(
   'a server that accepts connections but never replies: %s',
   (_, { make, call, open }) => {
     // Runs first, so that the client library is loaded before a call has to meet its `wait`.
-    it('is reported by open()', async () => {
+    it.each([
+      ['', 0],
+      // The client library's own timer is then due as well.
+      [', also if the event loop stalls until after the timeout', 1_800],
+    ])('is reported by open()%s', async (_, stall) => {
       const store = make(1_500);
+      server.once('connection', () => setTimeout(block, 50, stall));
       try {
         await expect(Promise.resolve(store.open())).rejects.toMatchObject({
           code: 'LOCK_STORE',

@@ -35,6 +35,9 @@ const KEEP_ALIVE_DELAY_MS = 10_000;
  */
 export const MAX_IDLE_MS = 120_000;
 
+/** How much later than the store a driver gives up a connection. Without a timeout, pg would wait forever. */
+export const DRIVER_GRACE_MS = 100;
+
 /** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };
 
@@ -305,6 +308,7 @@ export abstract class ClientPool<
   /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
   #checkOut(lender: Lender, timeout: number): Promise<Connection> {
     return new Promise((resolve, reject) => {
+      const end = performance.now() + timeout;
       const onLate = (): void => this.#giveUp(checkout, this.#timeoutError(timeout));
       const checkout: Checkout = { deadline: new Deadline(timeout, onLate), reject };
       let isCalled = false;
@@ -320,7 +324,8 @@ export abstract class ClientPool<
         }
         client?.release();
         lender.onReleased(false);
-        reject(error);
+        // After a stall of the event loop, the driver's timer runs before the deadline, which first reads pending I/O.
+        reject(this.isTimeout(error) && performance.now() >= end ? this.#timeoutError(timeout) : error);
       };
       try {
         this.checkOut(this.pool as Pool, done);

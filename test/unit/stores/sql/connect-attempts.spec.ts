@@ -345,7 +345,7 @@ describe.each([
     server.state = 'healthy';
 
     expect(await server.call('renewal')).toBe('ok');
-    expect(await call).toMatch(/no connection|ETIMEDOUT/);
+    expect(await call).toMatch('no connection');
   });
 
   it('does not fail a renewal for a shorter timeout that the application has given to the driver', async () => {
