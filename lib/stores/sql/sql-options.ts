@@ -12,6 +12,7 @@ import {
   type ServerUrl,
 } from '../../core/options/index.js';
 import { copyOf } from '../../sql-access/libraries/common/settings.js';
+import { recognize } from '../../sql-access/libraries/index.js';
 import { DEFAULT_TABLES, lockTables } from '../../sql-access/table-names.js';
 import { show } from '../../utils/show.js';
 import { DATA_LOSS_RULES, type DataLossOptions } from '../common/data-loss.js';
@@ -117,6 +118,9 @@ export function connection(
     const optionsFor = (given: unknown, path: string, ssl?: unknown): DriverConfig =>
       translate(readUrl(given, path, callSite), ssl, (problem) => optionError(callSite, `${path} ${problem}`));
     if (typeof value === 'string' || value instanceof URL) return optionsFor(value, name);
+    const client = recognize(value);
+    // The driver would find no address in it, and connect to its default server.
+    if (client) throw optionError(callSite, `${name} is ${client.name}, but must be a URL or options. Pass it as pool`);
     const config = object(value, name, callSite);
     const ignored = URL_OPTIONS.find((option) => option !== urlOption && config[option]);
     if (ignored !== undefined) {

@@ -1,5 +1,8 @@
 // The clients take an unset host for localhost, where each instance could find a server of its own.
 import { describe, expect, it } from '@jest/globals';
+import { createPool } from 'mysql2';
+import pg from 'pg';
+import { DataSource } from 'typeorm';
 import { etcdStore } from '../../../lib/stores/coordination/etcd/index.js';
 import { zookeeperStore } from '../../../lib/stores/coordination/zookeeper/index.js';
 import { mongodbRecords, mongodbStore } from '../../../lib/stores/mongodb/index.js';
@@ -64,6 +67,24 @@ it.each([
 ])('connection.%s is refused by a driver that reads only %s', (ignored, read, create) => {
   const message = `would ignore connection.${ignored}. Pass the URL as connection, or as connection.${read}`;
   expect(() => create({ connection: { [ignored]: 'postgres://db/shop' } })).toThrow(refusal(message));
+});
+
+it.each([
+  ['a pool of pg', () => new pg.Pool({ host: 'db' }), [postgresStore, postgresRecords]],
+  ['a DataSource', () => new DataSource({ type: 'postgres', host: 'db' }), [postgresStore, postgresRecords]],
+  ['a pool of mysql2', () => createPool({ host: 'db' }), [mysqlStore, mysqlRecords]],
+  ['a promise pool of mysql2', () => createPool({ host: 'db' }).promise(), [mysqlStore, mysqlRecords]],
+])('%s is refused as connection, where the driver would find no address in it', (_, client, factories) => {
+  for (const create of factories) expect(() => create({ connection: client() })).toThrow(refusal('Pass it as pool'));
+});
+
+it('SQL options may be an instance of a class', () => {
+  class Config {
+    readonly host = 'db';
+    readonly database = 'shop';
+    readonly password = (): string => 'secret';
+  }
+  expect(() => postgresStore({ connection: new Config() })).not.toThrow();
 });
 
 it('SQL options need only one of their addresses, and pg may read its own variables', () => {
