@@ -1,7 +1,7 @@
 import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql-access/executor.js';
 import type { LockTables } from '../../../sql-access/table-names.js';
-import { DRIVER_GRACE_MS } from '../pool/client-pool.js';
+import { driverTimeout } from '../pool/client-pool.js';
 import {
   addressOf,
   connection,
@@ -107,7 +107,7 @@ export function readMysqlOptions(given: MysqlStoreOptions, callSite: string = SH
     maxConnections,
     ...settings
   } = readOptions({ ...SHAPE, callSite }, RULES, given);
-  const connectTimeout = settings.connectTimeout + DRIVER_GRACE_MS;
+  const connectTimeout = driverTimeout(settings.connectTimeout);
   const template = pool?.pool && callbackPool(pool.pool);
   const poolSize = poolSizeOf({ pool, config, maxConnections }, 'connectionLimit', callSite);
   const own = { ...pool?.settings, connectionLimit: poolSize, connectTimeout, ...config, waitForConnections: true };

@@ -3,6 +3,7 @@ import { isPromise } from 'node:util/types';
 import { Deadline, within } from '../../../core/deadline.js';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { inBackground } from '../../../utils/async-context.js';
+import { MAX_TIMEOUT_MS } from '../../../utils/clock.js';
 import { WaitGroup } from '../../../utils/wait-group.js';
 import { ConnectAttempts } from './connect-attempts.js';
 import { ConnectionSlots, type Priority, type Turn } from './connection-slots.js';
@@ -35,8 +36,10 @@ const KEEP_ALIVE_DELAY_MS = 10_000;
  */
 export const MAX_IDLE_MS = 120_000;
 
-/** How much later than the store a driver gives up a connection. Without a timeout, pg would wait forever. */
-export const DRIVER_GRACE_MS = 100;
+/** Returns a driver's timeout for connecting, which ends after the store's. Without one, pg would wait forever. */
+export function driverTimeout(connectTimeout: number): number {
+  return Math.min(connectTimeout + 100, MAX_TIMEOUT_MS);
+}
 
 /** The listener and the start-up need few connections, and must not wait behind a backlog of calls. */
 const DEFAULT_TURN: Turn = { priority: 'release' };

@@ -1,7 +1,7 @@
 import { readOptions, rules, type Duration, type RulesFor, type Values } from '../../../core/options/index.js';
 import { poolSource, type PoolOwner } from '../../../sql-access/executor.js';
 import { schemaName, type LockTables } from '../../../sql-access/table-names.js';
-import { DRIVER_GRACE_MS } from '../pool/client-pool.js';
+import { driverTimeout } from '../pool/client-pool.js';
 import {
   addressOf,
   connection,
@@ -158,7 +158,7 @@ export function readPostgresOptions(given: PostgresStoreOptions, callSite: strin
     // One connection stays open longer, because a busy process may not manage a login in time: it takes several turns
     // of the event loop, and SCRAM queues on libuv's thread pool.
     min: 1,
-    connectionTimeoutMillis: settings.connectTimeout + DRIVER_GRACE_MS,
+    connectionTimeoutMillis: driverTimeout(settings.connectTimeout),
   };
   const own = { ...pool?.settings, ...limits, ...config };
   const source = { config: own, template: pool?.pool, onConnect: pool?.onConnect };
