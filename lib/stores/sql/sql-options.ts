@@ -100,6 +100,9 @@ export type DriverConfig = Readonly<Record<string, unknown>>;
 /** The options with which pg, mysql2 and TypeORM take a URL. Each ignores those of the others. */
 const URL_OPTIONS = ['connectionString', 'uri', 'url'] as const;
 type UrlOption = (typeof URL_OPTIONS)[number];
+const ADDRESS_OPTIONS = ['host', 'port', 'database', 'socketPath'];
+const NOT_A_CLIENT =
+  "Pass the URL or the options of its database. A driver's pool, or an ORM, can go as the option pool";
 
 /**
  * Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password.
@@ -120,8 +123,14 @@ export function connection(
     if (typeof value === 'string' || value instanceof URL) return optionsFor(value, name);
     const client = recognize(value);
     // The driver would find no address in it, and connect to its default server.
-    if (client) throw optionError(callSite, `${name} is ${client.name}, but must be a URL or options. Pass it as pool`);
+    if (client) throw optionError(callSite, `${name} is ${client.name}. ${NOT_A_CLIENT}`);
     const config = object(value, name, callSite);
+    const inherited = ADDRESS_OPTIONS.find((option) => config[option] && !Object.hasOwn(config, option));
+    if (inherited !== undefined)
+      throw optionError(
+        callSite,
+        `the driver would ignore ${name}.${inherited}, which is inherited. Pass a plain object`,
+      );
     const ignored = URL_OPTIONS.find((option) => option !== urlOption && config[option]);
     if (ignored !== undefined) {
       throw optionError(

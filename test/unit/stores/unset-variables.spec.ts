@@ -10,7 +10,9 @@ import { redlockStore } from '../../../lib/stores/redis/redlock/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
 import { sqliteRecords, sqliteStore } from '../../../lib/stores/sql/sqlite/index.js';
 import { mysqlRecords, mysqlStore } from '../../../lib/stores/sql/mysql/index.js';
+import { readMysqlOptions } from '../../../lib/stores/sql/mysql/mysql-options.js';
 import { postgresRecords, postgresStore } from '../../../lib/stores/sql/postgres/index.js';
+import { readPostgresOptions } from '../../../lib/stores/sql/postgres/postgres-options.js';
 
 const refusal = (text: string) =>
   expect.objectContaining({ code: 'LOCK_OPTIONS', message: expect.stringContaining(text) });
@@ -75,7 +77,7 @@ it.each([
   ['a pool of mysql2', () => createPool({ host: 'db' }), [mysqlStore, mysqlRecords]],
   ['a promise pool of mysql2', () => createPool({ host: 'db' }).promise(), [mysqlStore, mysqlRecords]],
 ])('%s is refused as connection, where the driver would find no address in it', (_, client, factories) => {
-  for (const create of factories) expect(() => create({ connection: client() })).toThrow(refusal('Pass it as pool'));
+  for (const create of factories) expect(() => create({ connection: client() })).toThrow(refusal('as the option pool'));
 });
 
 it('SQL options may be an instance of a class', () => {
@@ -85,6 +87,22 @@ it('SQL options may be an instance of a class', () => {
     readonly password = (): string => 'secret';
   }
   expect(() => postgresStore({ connection: new Config() })).not.toThrow();
+});
+
+it.each([postgresStore, mysqlRecords])('an SQL address that a class has as a getter is refused', (create) => {
+  class Config {
+    get host() {
+      return 'db';
+    }
+  }
+  expect(() => create({ connection: new Config() })).toThrow(refusal('would ignore connection.host'));
+});
+
+it('the longest connectTimeout does not overflow the timer of a driver', () => {
+  const options = { connection: { host: 'db' }, connectTimeout: 2 ** 31 - 1 };
+
+  expect(readPostgresOptions(options).source.config).toMatchObject({ connectionTimeoutMillis: 2 ** 31 - 1 });
+  expect(readMysqlOptions(options).source.config).toMatchObject({ connectTimeout: 2 ** 31 - 1 });
 });
 
 it('SQL options need only one of their addresses, and pg may read its own variables', () => {
