@@ -101,8 +101,8 @@ export type DriverConfig = Readonly<Record<string, unknown>>;
 const URL_OPTIONS = ['connectionString', 'uri', 'url'] as const;
 type UrlOption = (typeof URL_OPTIONS)[number];
 const ADDRESS_OPTIONS = ['host', 'port', 'database', 'socketPath'];
-const NOT_A_CLIENT =
-  "Pass the URL or the options of its database. A driver's pool, or an ORM, can go as the option pool";
+const CLIENT_ADVICE =
+  "Pass the URL or the options of its database, or pass a driver's pool or an ORM as the option pool";
 
 /**
  * Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password.
@@ -123,13 +123,13 @@ export function connection(
     if (typeof value === 'string' || value instanceof URL) return optionsFor(value, name);
     const client = recognize(value);
     // The driver would find no address in it, and connect to its default server.
-    if (client) throw optionError(callSite, `${name} is ${client.name}. ${NOT_A_CLIENT}`);
+    if (client) throw optionError(callSite, `${name} is ${client.name}. ${CLIENT_ADVICE}`);
     const config = object(value, name, callSite);
     const inherited = ADDRESS_OPTIONS.find((option) => config[option] && !Object.hasOwn(config, option));
     if (inherited !== undefined)
       throw optionError(
         callSite,
-        `the driver would ignore ${name}.${inherited}, which is inherited. Pass a plain object`,
+        `the driver would ignore ${name}.${inherited}, which is a getter of a class or otherwise inherited. Pass a plain object`,
       );
     const ignored = URL_OPTIONS.find((option) => option !== urlOption && config[option]);
     if (ignored !== undefined) {
