@@ -21,7 +21,6 @@ import { readScheduledAt, type RunJobOptions } from './jobs/job-options.js';
 import { JobRunner } from './jobs/job-runner.js';
 import { admitLock } from './nest/admit-lock.js';
 import { refusingStreams } from './nest/decorators/promised-stream.js';
-import { attempt } from './utils/attempt.js';
 
 const SEVERAL_KEYS = 'To lock several keys together, use withLock([key, …], callback).';
 
@@ -120,7 +119,7 @@ export class LockService {
     options: LockOptions | LockBody<T> | undefined,
     body?: LockBody<T>,
   ): Promise<T> {
-    return attempt(() => {
+    return Promise.try(() => {
       const { given, run } = optionsAndBody<LockOptions, LockBody<T>>(options, body, 'withLock');
       const callSite = 'withLock()';
       const use = { keys: checkKeys(keys, callSite), options: given, callSite };

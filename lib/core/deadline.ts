@@ -1,4 +1,3 @@
-import { attempt } from '../utils/attempt.js';
 import { systemClock, type Clock, type Timer } from './contract/index.js';
 import { LockStoreError } from './errors/index.js';
 
@@ -65,7 +64,7 @@ export interface Bound<T> {
 
 /** Runs `call` with a timeout. A late result is dropped. */
 export function bounded<T>(call: () => Promise<T>, { timeout, extension, late, failure }: Bound<T>): Promise<T> {
-  const sent = attempt(call);
+  const sent = Promise.try(call);
   return new Promise((resolve, reject) => {
     let isLate = false;
     const onTimeout = (): void => {

@@ -1,5 +1,5 @@
 // The JSON that the page receives on each refresh.
-import { createHash, createHmac, randomBytes } from 'node:crypto';
+import { createHmac, hash, randomBytes } from 'node:crypto';
 import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
 import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
@@ -125,7 +125,7 @@ const LISTED_KEY_LENGTH = 256;
  */
 export function acquisitionOf(store: string, key: string, owner: string): string {
   const acquisition = JSON.stringify([store, key.slice(0, LISTED_KEY_LENGTH), owner]);
-  return createHash('sha256').update(acquisition).digest('base64url').slice(0, 12);
+  return hash('sha256', acquisition, 'base64url').slice(0, 12);
 }
 
 export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {

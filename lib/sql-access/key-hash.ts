@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 let last: { readonly key: string; readonly hash: Buffer } | undefined;
 
@@ -7,7 +7,7 @@ let last: { readonly key: string; readonly hash: Buffer } | undefined;
  */
 export function keyHash(key: string): Buffer {
   // The same key is usually hashed several times in a row.
-  if (last?.key !== key) last = { key, hash: createHash('sha256').update(key, 'utf8').digest() };
+  if (last?.key !== key) last = { key, hash: hash('sha256', key, 'buffer') };
   return last.hash;
 }
 

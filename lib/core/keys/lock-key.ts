@@ -65,7 +65,7 @@ export function checkLength(text: string, name: string, callSite: string): strin
   if (text.length <= MAX_KEY_LENGTH) return text;
   throw new LockKeyError(
     `${callSite}: ${name} ${showKey(text)} has ${text.length} characters, but a key can have at most ${MAX_KEY_LENGTH} after escaping. ` +
-      "Replace a long value with its hash: createHash('sha256').update(value).digest('hex'). Nothing was locked.",
+      "Replace a long value with its hash, as in crypto.hash('sha256', value). Nothing was locked.",
   );
 }
 

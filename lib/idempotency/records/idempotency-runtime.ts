@@ -33,7 +33,6 @@ import { mayWaitLong } from '../../nest/events/event-wait.js';
 import { checkRecord } from '../../nest/transactions/unsafe-calls.js';
 import { watchedDrivers } from '../../nest/transactions/watch-drivers.js';
 import { WatchedCall } from '../../nest/transactions/watched-call.js';
-import { attempt } from '../../utils/attempt.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { deferErrors } from '../../utils/deferred-errors.js';
 import { show } from '../../utils/show.js';
@@ -194,7 +193,7 @@ export class IdempotencyRuntime {
   ): Promise<unknown> {
     // Encoded now, because an interceptor may modify the result.
     const write = stored && acquisition.prepare(stored instanceof Promise ? await stored : stored);
-    const hasSucceeded = deliver && (await deliver(attempt(() => Promise.resolve(unwrap(execution)))));
+    const hasSucceeded = deliver && (await deliver(Promise.try(() => unwrap(execution))));
     if (write === undefined) {
       await acquisition.release();
       return unwrap(execution);

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { FactoryProvider, OnApplicationShutdown, Type } from '@nestjs/common';
 import { systemClock, type RecordStore } from '../../core/contract/index.js';
 import { NamedStore } from '../../core/engine/backend/named-store.js';
@@ -72,7 +72,7 @@ function withAnyKey(records: RecordStore): RecordStore {
 function recordName(key: string): string {
   if (key.length <= MAX_KEY_LENGTH && key.isWellFormed()) return key;
   const start = key.slice(0, MAX_KEY_LENGTH).toWellFormed().padEnd(MAX_KEY_LENGTH);
-  return start + createHash('sha256').update(key, 'utf16le').digest('hex');
+  return start + hash('sha256', Buffer.from(key, 'utf16le'));
 }
 
 /**

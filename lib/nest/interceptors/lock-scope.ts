@@ -1,6 +1,5 @@
 import type { LockBody } from '../../core/engine/holding/lock.js';
 import { AsyncContext } from '../../utils/async-context.js';
-import { attempt } from '../../utils/attempt.js';
 import { lockIdsOf } from '../lock-metadata.js';
 
 /**
@@ -81,7 +80,7 @@ export class LockScope {
   ): Promise<unknown> {
     return this.hold(lockId, (deliver) =>
       underLock(async (lock) => {
-        const outcome = attempt(() => Promise.resolve(handler(lock)));
+        const outcome = Promise.try(handler, lock);
         await outcome.catch(ignore);
         // With `onLost: 'throw'`, the call must fail now, while an interceptor can still roll back.
         if (lock.held) await deliver(outcome);

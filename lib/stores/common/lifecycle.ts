@@ -1,6 +1,5 @@
 import type { RetryListener } from '../../core/contract/index.js';
 import type { LockStoreError } from '../../core/errors/index.js';
-import { attempt } from '../../utils/attempt.js';
 import { asOpenError, closedError, notOpenError } from './store-errors.js';
 
 /** The context of an attempt to open a store. */
@@ -49,7 +48,7 @@ export class Lifecycle<T> {
 
   /** Runs `work` with the resources. Rejects if the store is closed or not open yet. */
   use<R>(work: (resources: T) => Promise<R>): Promise<R> {
-    return attempt(() => work(this.get()));
+    return Promise.try(() => work(this.get()));
   }
 
   async open(onRetry?: RetryListener): Promise<void> {

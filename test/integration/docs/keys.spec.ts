@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { inspect } from 'node:util';
 import { DistributedLock, lockKey } from '../../../lib/index.js';
 import { fakeLockService, withTestLocks } from '../../../lib/testing/index.js';
@@ -10,7 +10,7 @@ const example = exampleWith('sha256', 'docs/reference/keys.md');
 
 /** Returns the error of a contended call, as a logger prints it. */
 async function contendedError(code: string): Promise<string> {
-  const Service = runnable({ ...example, code }, { createHash, DistributedLock, lockKey }) as new () => {
+  const Service = runnable({ ...example, code }, { hash, DistributedLock, lockKey }) as new () => {
     refresh(token: string): Promise<void>;
   };
   const locks = fakeLockService({ wait: 0 });
@@ -29,5 +29,5 @@ async function contendedError(code: string): Promise<string> {
 
 it('keys.md: a hashed token locks its calls, and stays out of their errors', async () => {
   expect(await contendedError(example.code)).not.toContain(SECRET);
-  expect(await contendedError(example.code.replace(/\$\{createHash.*\}/, '${token}'))).toContain(SECRET);
+  expect(await contendedError(example.code.replace(/\$\{hash.*\}/, '${token}'))).toContain(SECRET);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import * as fc from 'fast-check';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { fingerprintOf } from '../../../lib/core/fingerprint.js';
@@ -142,7 +142,7 @@ describe('a fingerprint', () => {
   });
 
   it('has the stored format for data that is hashed in parts', () => {
-    const digestOf = (text: string): string => createHash('sha256').update(text).digest('hex');
+    const digestOf = (text: string): string => hash('sha256', text);
     const items = Array.from({ length: 20_000 }, (_, index) => `😀${index}`);
     const inner = digestOf(`Array(${items.map((item) => JSON.stringify(item)).join()})`);
     expect(fingerprint(items)).toBe(digestOf(`Array(#${inner})`));

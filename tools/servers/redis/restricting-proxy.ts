@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 
@@ -11,7 +11,7 @@ export interface Restrictions {
   reply?(text: string): string;
 }
 
-const sha1 = (source: string): string => createHash('sha1').update(source, 'latin1').digest('hex');
+const sha1 = (source: string): string => hash('sha1', Buffer.from(source, 'latin1'));
 
 /** A proxy that rewrites or refuses commands. A real server executes them, and also sends the refusals, in order. */
 export class RestrictingProxy {

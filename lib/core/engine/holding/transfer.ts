@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 import { parseJson } from '../../../utils/parse-json.js';
 import type { StoreHold, TransferRequest } from '../../contract/index.js';
@@ -23,7 +23,7 @@ const SECRET = /^[0-9a-f]{32}$/;
  * from the store: a handle built from one would take the lock from a running holder.
  */
 export function detachedOwner(secret: string): string {
-  return createHash('sha256').update(secret).digest('hex').slice(0, 32);
+  return hash('sha256', secret).slice(0, 32);
 }
 
 /** Serializes a detached lock as a string that is safe in URLs and headers. */

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
 import { fieldsOf, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
@@ -48,7 +48,7 @@ export class EtcdNames {
   }
 
   #folder(key: string): string {
-    return `${this.prefix}/${createHash('sha256').update(key, 'utf8').digest('hex')}/`;
+    return `${this.prefix}/${hash('sha256', key)}/`;
   }
 }
 

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
 import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
@@ -26,7 +26,7 @@ export interface EntryName {
 
 /** Returns the node name of a key: its SHA-256 in 43 base64url characters, so that any key is a valid name. */
 export function keyNode(key: string): string {
-  return createHash('sha256').update(key, 'utf8').digest('base64url');
+  return hash('sha256', key, 'base64url');
 }
 
 export function isKeyNode(name: string): boolean {

@@ -1,6 +1,5 @@
 import type { EventEmitter } from 'node:events';
 import { LockStoreError } from '../../../core/errors/index.js';
-import { attempt } from '../../../utils/attempt.js';
 import {
   IoredisCommands,
   IoredisConnection,
@@ -84,11 +83,11 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   node(key: string, prefix = this.keyPrefix): Promise<RedisNode> {
-    return attempt(() => {
+    return Promise.try(() => {
       const slot = slotOf(prefix + key);
       const address = masterAddress(this.client, slot);
       const client = this.client.nodes('master').find((node) => addressOf(node) === address);
-      if (client) return Promise.resolve(new IoredisCommands(client));
+      if (client) return new IoredisCommands(client);
       requireSlotMap(this.client);
       this.relocate();
       throw new LockStoreError(`redis at ${this.address}: no node is known for slot ${slot}`);

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../utils/show.js';
 
@@ -18,7 +18,7 @@ export interface RedisScript<T = unknown> {
 
 export function script<T>(name: string, read: RedisScript<T>['read'], ...parts: readonly string[]): RedisScript<T> {
   const source = parts.join('\n');
-  return { name, source, sha: createHash('sha1').update(source).digest('hex'), read };
+  return { name, source, sha: hash('sha1', source), read };
 }
 
 /** Rounds a duration up, because Redis accepts only whole milliseconds. */

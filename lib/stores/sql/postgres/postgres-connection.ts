@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { systemClock } from '../../../core/contract/index.js';
 import { IS_READ_ONLY } from '../../../sql-access/postgres-fragments.js';
@@ -110,7 +110,7 @@ function portable(value: unknown): unknown {
 function nameOf(text: string): string {
   let name = names.get(text);
   if (name === undefined) {
-    name = `lock_${createHash('sha256').update(text).digest('hex').slice(0, 32)}`;
+    name = `lock_${hash('sha256', text).slice(0, 32)}`;
     names.set(text, name);
   }
   return name;

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { MongoClient } from 'mongodb';
 
 /** The least that a lock collection can do, with journaled writes: one insert, one delete. It cannot wait or expire. */
@@ -7,7 +7,7 @@ export default async function ({ mongodbUrl }) {
   const locks = client.db().collection('bare_lock');
   return {
     async withLock(key, body) {
-      const lock = { _id: createHash('sha256').update(key).digest(), owner: randomBytes(16).toString('hex') };
+      const lock = { _id: hash('sha256', key, 'buffer'), owner: randomBytes(16).toString('hex') };
       await locks.insertOne(lock);
       try {
         return await body();

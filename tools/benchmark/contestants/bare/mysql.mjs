@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import mysql from 'mysql2/promise';
 
 /** The least that a lock table can do, on a warm pool: one upsert, one delete. */
@@ -9,7 +9,7 @@ export default async function ({ mysqlUrl }) {
   );
   return {
     async withLock(key, body) {
-      const values = [createHash('sha256').update(key).digest(), randomBytes(16).toString('hex')];
+      const values = [hash('sha256', key, 'buffer'), randomBytes(16).toString('hex')];
       await pool.execute(
         `INSERT INTO bare_lock VALUES (?, ?, SYSDATE(6) + INTERVAL 30 SECOND) ON DUPLICATE KEY UPDATE
           owner = IF(expires_at <= SYSDATE(6), VALUES(owner), owner)`,

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import pg from 'pg';
 
 /** The least that a lock table can do, on a warm pool: one upsert, one delete, prepared as ours are. */
@@ -14,7 +14,7 @@ export default async function ({ postgresUrl }) {
   const give = { name: 'bare-give', text: 'DELETE FROM bare_lock WHERE key = $1 AND owner = $2' };
   return {
     async withLock(key, body) {
-      const values = [createHash('sha256').update(key).digest(), randomBytes(16).toString('hex')];
+      const values = [hash('sha256', key, 'buffer'), randomBytes(16).toString('hex')];
       await pool.query({ ...take, values });
       try {
         return await body();

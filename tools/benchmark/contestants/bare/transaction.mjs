@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { openTransactions } from '../transactions.mjs';
 
-const hashOf = (key) => createHash('sha256').update(key).digest();
+const hashOf = (key) => hash('sha256', key, 'buffer');
 
 const DIALECTS = {
   postgres: {

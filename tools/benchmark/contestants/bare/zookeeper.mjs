@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import zookeeper from 'node-zookeeper-client';
 import { zookeeperAddress } from '../connections.mjs';
@@ -22,7 +22,7 @@ export default async function (context) {
   await make('/bare');
   return {
     async withLock(key, body) {
-      const parent = `/bare/${createHash('sha256').update(key).digest('base64url')}`;
+      const parent = `/bare/${hash('sha256', key, 'base64url')}`;
       await make(parent);
       const name = `${parent}/${randomBytes(16).toString('hex')}-`;
       const path = await call('create', name, Buffer.from(key), undefined, EPHEMERAL_SEQUENTIAL);
