@@ -12,7 +12,7 @@
 # Tests that reconfigure, pause or restart a server need its binary, and do not run this way.
 services:
   redis:
-    image: redis:7
+    image: redis:8.12
     ports: ['127.0.0.1:6379:6379']
     healthcheck:
       test: [CMD, redis-cli, ping]
@@ -20,7 +20,7 @@ services:
       retries: 30
 
   postgres:
-    image: postgres:17
+    image: postgres:19
     command: -c max_connections=300 -c fsync=off
     environment:
       POSTGRES_HOST_AUTH_METHOD: trust
@@ -31,7 +31,7 @@ services:
       retries: 30
 
   mysql:
-    image: mariadb:10.11
+    image: mariadb:13.1
     command: --max-connections=300
     environment:
       MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: '1'
@@ -43,7 +43,7 @@ services:
       retries: 30
 
   mongodb:
-    image: mongo:8.0
+    image: mongo:9.0
     ports: ['127.0.0.1:27017:27017']
     healthcheck:
       test: [CMD, mongosh, --quiet, --eval, 'db.runCommand({ ping: 1 })']
@@ -51,7 +51,7 @@ services:
       retries: 30
 
   etcd:
-    image: quay.io/coreos/etcd:v3.5.17
+    image: quay.io/coreos/etcd:v3.7.5
     environment:
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
       ETCD_ADVERTISE_CLIENT_URLS: http://127.0.0.1:2379
@@ -65,7 +65,7 @@ services:
       retries: 30
 
   zookeeper:
-    image: zookeeper:3.8
+    image: zookeeper:3.10
     environment:
       # Allows the short sessions that the tests use.
       ZOO_TICK_TIME: '500'

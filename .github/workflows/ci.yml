@@ -24,8 +24,8 @@ jobs:
       matrix:
         script: [lint, demo]
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           cache: npm
@@ -41,16 +41,16 @@ jobs:
         # `npm test`, and the Jest projects of level 2. nightly.yml also runs those of level 3.
         project: ['', variants, integration, faults, browser, package]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The upgrade test builds earlier commits.
           fetch-depth: 0
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           cache: npm
       # Provides MySQL 8.4 and MongoDB from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get purge -y 'mysql-server*' 'mysql-client*'
       # Without root, `npm test` alone would leave out the stores whose server is missing.

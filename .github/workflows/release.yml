@@ -13,10 +13,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           package-manager-cache: false
@@ -32,7 +32,7 @@ jobs:
           [ "$repository" = "$expected" ] || fail "Provenance requires repository.url in package.json to be $expected."
       # The prepack script installs the dependencies and builds dist.
       - run: npm pack
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: tarball
           path: '*.tgz'
@@ -59,11 +59,11 @@ jobs:
       # Identifies this workflow to npm as the trusted publisher, and signs the provenance statement.
       id-token: write
     steps:
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           package-manager-cache: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: tarball
       - name: Publish with provenance
