@@ -46,7 +46,7 @@ const shared = {
       '@swc/jest',
       {
         jsc: {
-          target: 'es2024',
+          target: 'esnext',
           keepClassNames: true,
           parser: { syntax: 'typescript', decorators: true },
           transform: { legacyDecorator: true, decoratorMetadata: true, useDefineForClassFields: false },

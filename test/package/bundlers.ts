@@ -12,7 +12,7 @@ const INSTALLED_CLIENTS = ['ioredis', 'pg'];
 
 const BUNDLERS = {
   esbuild: pinned('esbuild'),
-  webpack: 'webpack@5.113.0',
+  webpack: 'webpack@5.114.6',
   vite6: 'vite6@npm:vite@6.4.6',
   vite8: 'vite8@npm:vite@8.4.6',
 };

@@ -114,7 +114,7 @@ export function testTransactionsGuide(sandbox: Sandbox, nest: keyof typeof RUNNE
   test(`the unit test in transactions.md passes with ${runner}, and fails without the lock`, async () => {
     const folder = sandbox.path(`nest-${nest}/accounts`);
     const block = (text: string) => exampleWith(text, 'docs/guides/transactions.md').code;
-    const options = { module, target: ts.ScriptTarget.ES2022, experimentalDecorators: true };
+    const options = { module, target: ts.ScriptTarget.ES2025, experimentalDecorators: true };
     const write = (file: string, code: string) => writeFileSync(`${folder}/${file}`, ts.transpile(code, options));
     const runSpec = () => run(process.execPath, [sandbox.path('node_modules', args[0]!), ...args.slice(1)], folder);
     mkdirSync(folder);

@@ -99,6 +99,7 @@ function copiesOfOptions({ name, specifier }: (typeof ENTRY_POINTS)[number]): st
 
 async function compile(project: string, { typescript, file, ...resolution }: Setup, source: string): Promise<void> {
   const compilerOptions = {
+    // Older than ours on purpose: the declarations must compile with the settings that an application already has.
     target: 'es2022',
     lib: ['es2023', 'esnext.disposable'],
     types: ['node'],

@@ -79,7 +79,7 @@ export function statements(sql: string): readonly string[] {
 
 const isValid = (code: string): boolean => {
   const { diagnostics = [] } = ts.transpileModule(code, {
-    compilerOptions: { target: ts.ScriptTarget.ES2022, experimentalDecorators: true },
+    compilerOptions: { target: ts.ScriptTarget.ES2025, experimentalDecorators: true },
     reportDiagnostics: true,
   });
   return diagnostics.length === 0;
@@ -153,7 +153,7 @@ export function compiled(fragment: Fragment, scope: Readonly<Record<string, unkn
   const result = classes.length > 0 ? `\nreturn { ${classes.join(', ')} };` : '';
   const { outputText } = ts.transpileModule(around({ ...fragment, body: fragment.body + result }), {
     compilerOptions: {
-      target: ts.ScriptTarget.ES2022,
+      target: ts.ScriptTarget.ES2025,
       module: ts.ModuleKind.ESNext,
       experimentalDecorators: true,
       emitDecoratorMetadata: true,
@@ -167,7 +167,7 @@ export function compiled(fragment: Fragment, scope: Readonly<Record<string, unkn
  * Where names come from that some code imports or exports, but for types: `[name, what it is called there, package]`.
  */
 export function importedNames(code: string): readonly (readonly [string, string, string])[] {
-  return ts.createSourceFile('x.ts', code, ts.ScriptTarget.ES2022).statements.flatMap((statement) => {
+  return ts.createSourceFile('x.ts', code, ts.ScriptTarget.ES2025).statements.flatMap((statement) => {
     const isImport = ts.isImportDeclaration(statement);
     if (!isImport && !ts.isExportDeclaration(statement)) return [];
     const from = (statement.moduleSpecifier as ts.StringLiteral | undefined)?.text;

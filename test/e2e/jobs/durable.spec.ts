@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import type { TestingModule } from '@nestjs/testing';
-import { CronJob } from 'cron';
+import { CronJob } from 'cron4';
 import {
   DistributedLock,
   LockService,

@@ -3,7 +3,8 @@ import { applyDecorators, Inject, Injectable, type DynamicModule, type Provider,
 import { ModuleRef } from '@nestjs/core';
 import { Cron, Interval, ScheduleExplorer, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
-import { CronJob, CronTime } from 'cron';
+import type * as cron4 from 'cron4';
+import { createRequire } from 'node:module';
 import { defer, Observable } from 'rxjs';
 import { CLAIM_PREFIX } from '../../../lib/core/keys/index.js';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
@@ -26,6 +27,11 @@ import { silent } from '../../support/fakes/silent-logger.js';
 import { slow } from '../../support/slow.js';
 import { elapse } from '../../support/time.js';
 import { useVirtualTime } from '../../support/virtual-time.js';
+
+// The scheduler's own copy, whose classes the tests spy on.
+const scheduler = createRequire(import.meta.url).resolve('@nestjs/schedule');
+const { CronJob, CronTime } = createRequire(scheduler)('cron') as typeof cron4;
+type CronJob = cron4.CronJob;
 
 useVirtualTime();
 

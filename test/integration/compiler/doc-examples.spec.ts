@@ -63,7 +63,7 @@ const parts = all
   .filter(({ file }) => !file.endsWith('/tutorial.md'));
 
 const preludeNames = ts
-  .createSourceFile(PRELUDE, readFileSync(PRELUDE, 'utf8'), ts.ScriptTarget.ES2022)
+  .createSourceFile(PRELUDE, readFileSync(PRELUDE, 'utf8'), ts.ScriptTarget.ES2025)
   .statements.flatMap((statement) => {
     if (ts.isExportDeclaration(statement)) {
       return (statement.exportClause as ts.NamedExports).elements.map(({ name }) => name.text);

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Logger, Module, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
-import { CronJob } from 'cron';
+import { CronJob } from 'cron4';
 import type { LockStore } from '../../../lib/core/contract/index.js';
 import {
   DispatchJobs,

@@ -52,7 +52,7 @@ let redis: RedisServer;
 let postgres: PostgresServer;
 
 function compile(file: string, code: string): void {
-  const options = { target: ts.ScriptTarget.ES2022, experimentalDecorators: true, emitDecoratorMetadata: true };
+  const options = { target: ts.ScriptTarget.ES2025, experimentalDecorators: true, emitDecoratorMetadata: true };
   writeFileSync(sandbox.path('nest-12', file), ts.transpile(code, options));
 }
 

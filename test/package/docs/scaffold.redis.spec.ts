@@ -13,7 +13,7 @@ import { pinned, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../projec
 
 jest.setTimeout(TIMEOUT_MS);
 
-const GENERATOR = ['@nestjs/cli@12.0.15', '@nestjs/schematics@12.0.17'];
+const GENERATOR = ['@nestjs/cli@12.1.0', '@nestjs/schematics@12.1.0'];
 const OLDER_GENERATORS = [
   { nest: 10, cli: '@nestjs/cli@10.4.9' },
   { nest: 11, cli: '@nestjs/cli@11.0.13' },

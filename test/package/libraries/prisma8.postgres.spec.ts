@@ -18,7 +18,7 @@ const PACKAGES = [
   ...PRISMA.map((name) => `@prisma/orm-${name}@${pinnedVersion('@prisma/orm-postgres@latest')}`),
   'temporal-polyfill@1',
 ];
-const COMPILER_OPTIONS = { module: 'nodenext', target: 'es2023', strict: true, skipLibCheck: true, types: ['node'] };
+const COMPILER_OPTIONS = { module: 'nodenext', target: 'es2025', strict: true, skipLibCheck: true, types: ['node'] };
 
 // A contract in TypeScript needs no code generation, and so no command line of Prisma.
 const DB = `

@@ -32,7 +32,7 @@ const PACKAGES = [
 ];
 const COMPILER_OPTIONS = {
   module: 'nodenext',
-  target: 'es2023',
+  target: 'es2025',
   strict: true,
   skipLibCheck: true,
   isolatedModules: true,

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { CronJob } from 'cron';
 import { CronJob as CronJob3 } from 'cron3';
+import { CronJob as CronJob4 } from 'cron4';
 import * as fc from 'fast-check';
 import { fakeLockService } from '../../../lib/testing/index.js';
 
@@ -77,11 +78,12 @@ async function ticksRun({ Job, cronTime, timeZone, starts, end }: Instances, cat
 
 const iso = (time: number) => new Date(time).toISOString();
 
-// The versions that @nestjs/schedule installs.
+// The versions that @nestjs/schedule installs, and the latest.
 describe.each([
   ['3.2', CronJob3 as unknown as typeof CronJob],
-  ['4.4', CronJob],
-])('on cron %s', (_, Job) => {
+  ['4.4', CronJob4 as unknown as typeof CronJob],
+  ['5', CronJob],
+])('on cron %s', (version, Job) => {
   it.each([
     ['0 3 * * *', 'Europe/Berlin', '2030-10-27T02:00:00.000Z'],
     ['0 2 * * *', 'America/New_York', '2030-11-03T07:00:00.000Z'],
@@ -128,7 +130,7 @@ describe.each([
       expect(ticks.some(standsIn)).toBe(isSkipped);
       // The timer of cron 3 leaves out some ticks, such as the second pass of an hourly job.
       const run = await ticksRun(instances);
-      expect(run.map(iso)).toEqual(ticks.filter((time) => Job === CronJob || firings.includes(time)).map(iso));
+      expect(run.map(iso)).toEqual(ticks.filter((time) => version !== '3.2' || firings.includes(time)).map(iso));
     });
     await fc.assert(property, { seed: 1, numRuns: 40 });
   }, 60_000);
