@@ -4,11 +4,10 @@ import { show } from '../../utils/show.js';
 import { LockOptionsError } from '../errors/index.js';
 
 /**
- * A string in the format of the `ms` package, such as `'500ms'`, `'30s'` or `'1.5h'`, a `Temporal.Duration`, or a
- * number of milliseconds.
+ * A string such as `'500ms'` or `'1.5h'` (the format of `ms`), a `Temporal.Duration`, or a number of milliseconds.
  *
- * Other libraries take seconds. So a lifetime without a unit, such as a `ttl`, must be whole seconds in milliseconds,
- * like `30_000`, and `retain` always needs a unit. Write a computed value as `` `${ms}ms` ``.
+ * Other libraries take seconds, so a lifetime without a unit, such as a `ttl`, must be whole seconds, like `30_000`.
+ * `retain` always needs a unit.
  */
 export type Duration =
   | number
@@ -20,24 +19,18 @@ export type Duration =
 const MAX_DURATION_MS = 365 * 24 * 60 * 60 * 1000;
 
 export interface DurationRule {
-  /** The smallest value allowed, in ms. */
+  /** In ms. */
   readonly min: number;
-  /** Whether `Infinity` is allowed. */
   readonly infinite?: boolean;
-  /** Whether a positive number of milliseconds is refused without a unit. Default: none is. */
   readonly needsUnit?: (ms: number) => boolean;
 }
 
-/** A lifetime ends a lock, or the wait for a piece of work. Seconds, read as milliseconds, end it far too early. */
+/** Seconds that are read as milliseconds would end a lock or a wait far too early. */
 export const LIFETIME = { needsUnit: (ms: number): boolean => ms % 1_000 !== 0 };
 /** `retain` always needs a unit: 2,592,000 is 30 days in seconds, but also whole seconds in milliseconds. */
 export const RETENTION: DurationRule = { min: 1, needsUnit: () => true };
 
-/**
- * Parses a duration into milliseconds.
- *
- * @throws LockOptionsError if `value` is not a duration, or is outside the limits of `rule`
- */
+/** Parses a duration into milliseconds. */
 export function parseDuration(value: unknown, rule: DurationRule, name: string, callSite: string): number {
   const isDuration = isTemporalDuration(value);
   const refusal = (problem: string): LockOptionsError =>
@@ -62,7 +55,7 @@ export function parseDuration(value: unknown, rule: DurationRule, name: string, 
   );
 }
 
-/** @throws LockOptionsError for a number that needs a unit, also as the text of an environment variable */
+/** Refuses a number that needs a unit, even as the text of an environment variable. */
 export function refuseBareNumber(
   value: unknown,
   needsUnit: (ms: number) => boolean,
@@ -77,16 +70,11 @@ export function refuseBareNumber(
   );
 }
 
-/**
- * Parses the `retain` of a function that has no module, into whole milliseconds.
- *
- * @param fallback its default, in ms
- */
+/** Parses `retain` into whole milliseconds, for a function that has no module. */
 export function parseRetain(value: unknown, fallback: number, callSite: string): number {
   return value === undefined ? fallback : Math.ceil(parseDuration(value, RETENTION, 'retain', callSite));
 }
 
-/** A day has 24 hours, as in `'1d'`. */
 function totalOf(duration: Temporal.Duration): number | undefined {
   if (duration.years !== 0 || duration.months !== 0) return undefined;
   return duration.with({ weeks: 0, days: 7 * duration.weeks + duration.days }).total('milliseconds');

@@ -6,132 +6,94 @@ import { refuseUnknown, requireOptions } from './read-options.js';
 import { optionError, type Rule, type RulesFor } from './rules.js';
 import * as rules from './rules.js';
 
-/**
- * Options for one acquisition. They are independent: setting one never changes another. Options set on `LockModule`
- * replace the defaults stated here.
- */
+/** Options for one acquisition. Options set on `LockModule` replace the defaults stated here. */
 export interface AcquireOptions {
   /**
-   * The lock mode. `exclusive` admits one holder at a time. `shared` admits any number of shared holders but no
-   * exclusive one, as in a read-write lock. Waiters are served in arrival order. Cannot be combined with `permits`.
-   * Default `exclusive`.
+   * The lock mode. `shared` admits any number of shared holders but no exclusive one, as in a read-write lock. Cannot
+   * be combined with `permits`. Default `exclusive`.
    *
-   * Readers in one process with the same `ttl` and `renew`, and without `minHold`, share one lease if they wait
-   * together, or arrive within `handOff.time` of its grant. That lease serves up to `handOff.max` further readers, and
-   * counts as one holder, also in `inspect()`.
+   * Readers of one process with the same `ttl` and `renew`, and without `minHold`, can share one lease within the
+   * limits of `handOff`. `inspect()` counts them as one holder.
    */
   readonly mode?: 'exclusive' | 'shared';
   /**
-   * The maximum number of concurrent holders, which makes the key a semaphore. All users of the key should set the same
-   * number. Default 1.
+   * The maximum number of concurrent holders, which makes the key a semaphore. If callers set different numbers, the
+   * smaller one applies while any of its holders has the key. Default 1.
    *
-   * If callers set different numbers, the smaller one applies while any of its holders has the key.
-   *
-   * A permit passes to another process in about two round trips on Redis and PostgreSQL. On MySQL it takes longer,
-   * because the waiters poll.
-   *
-   * Each change to a semaphore or a shared lock reads all holders of the key, so a few hundred holders are practical,
-   * but thousands are not. On PostgreSQL and MySQL, even a wait that times out costs several statements. If such waits
-   * fill the store's pool, other locks slow down, and some calls fail with `LockUnavailableError`: raise
-   * `maxConnections`.
+   * Each change reads all holders, so a few hundred are practical, but not thousands. On PostgreSQL and MySQL, many
+   * waits that time out can fill the store's pool, and delay other locks: raise `maxConnections`.
    */
   readonly permits?: number;
   /**
-   * The lease time: how long the lock remains after its process crashes. At least 10 ms. Default 30 s, or more on a
-   * store whose failover needs it: 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
+   * The lease time: how long the lock remains after its process crashes. It does not limit the duration of the work. At
+   * least 10 ms. Default 30 s, but 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
    *
-   * It does not limit the duration of the work. On ZooKeeper, the store's `sessionTimeout` applies after a crash. On
-   * etcd, give all calls for a key the same `ttl`: a caller that takes the place of one that has timed out inherits its
-   * `ttl`, which may be shorter.
+   * On ZooKeeper, `sessionTimeout` applies instead. On etcd, give all calls for a key the same `ttl`: a caller that
+   * takes the place of one that has timed out inherits its `ttl`.
    */
   readonly ttl?: Duration;
   /**
-   * Whether the lease is renewed automatically while the lock is held. If `false`, the lock expires after `ttl`, on
-   * every store. Default `true`.
-   *
-   * A shutdown releases the lock even if `ttl` has not passed. To outlast one, use `minHold` or `lock.detach()`.
+   * Whether the lease is renewed while the lock is held. If `false`, the lock expires after `ttl`, on every store. A
+   * shutdown still releases it earlier, unless you use `minHold` or `lock.detach()`. Default `true`.
    */
   readonly renew?: boolean;
   /**
-   * The maximum time to wait for the lock, including requests to the store. `0` makes exactly one attempt, and
-   * `Infinity` waits indefinitely. A call with several keys can exceed it by a tenth, up to 250 ms, for the reply to a
-   * request that it sent at the very end. Any call can exceed it while Redis waits for a replica. Default 5 s, or
-   * up to 5 min for a decorated event handler.
+   * The maximum time to wait for the lock, including requests to the store. Default 5 s, or up to 5 min for a decorated
+   * event handler. A call can exceed it while Redis waits for a replica, and by a tenth (up to 250 ms) if it has
+   * several keys.
    *
-   * A caller that times out leaves its place in the store's queue to the next caller of the same mode in its process. A
-   * place that nobody needs any more is removed in the background. For those few round trips, it can make a call with
-   * `wait: 0` fail.
-   *
-   * A call with several keys first requests all of them at once, and gives back those that come after a taken one. That
-   * brief hold emits events, and can also make a call with `wait: 0` fail.
-   *
-   * The calls of a process queue in the order in which they began. An overloaded key is then granted just before the
-   * timeout, which leaves no time for a further key. So while the oldest waiter has waited for three quarters of
-   * `wait`, a new call with several keys now and then goes to the front. Such calls get at most a third of the key's
-   * time.
+   * `0` makes one attempt. That can fail although no callback runs, while another call briefly holds the key on its way
+   * to several, or until the queue position of a call that has timed out is removed.
    */
   readonly wait?: Duration;
   /**
-   * The maximum time that renewal keeps the lock, so that a hung callback cannot hold it indefinitely. Default
-   * `Infinity`.
-   *
-   * After that, the key is freed and `lock.signal` aborts, but the callback is not interrupted. With several keys,
-   * `maxHold` and `minHold` count from the moment at which all of them are held.
+   * The maximum time for which the lock is kept, so that a hung callback cannot hold it forever. The key is then freed
+   * and `lock.signal` aborts, but the callback is not interrupted. Like `minHold`, it counts from when all keys are
+   * held. Default `Infinity`.
    */
   readonly maxHold?: Duration;
   /**
-   * The minimum time that the key stays locked after acquisition, even if it is released earlier. Useful for cron jobs
-   * on hosts with clock skew. Must not exceed `maxHold`. Default 0.
+   * The minimum time for which the key stays locked, even if it is released earlier. Must not exceed `maxHold`. Default
+   * 0.
    *
-   * etcd and ZooKeeper would free the key when the process stops, so they refuse it unless the store has
-   * `allowDataLoss: true`.
+   * etcd and ZooKeeper free the key when the process stops, so they refuse it without `allowDataLoss: true`.
    */
   readonly minHold?: Duration;
   /**
-   * The maximum number of callers in this process that may queue for the key behind the first one. Further calls are
-   * treated as contended without waiting. Default `Infinity`.
-   *
-   * Set it for a key that thousands of requests can want at once, so that they do not all spend their `wait` in vain. A
-   * good value is about the number of calls that one process completes in a second.
-   *
-   * Only calls that have to wait are counted. If the store is failing, the further calls receive
-   * `LockUnavailableError`.
+   * How many callers in this process may queue for the key behind the first one. Further calls are treated as contended
+   * at once, or as unavailable if the store is failing. A good value is the number of calls that one process completes
+   * in a second. Default `Infinity`.
    */
   readonly maxWaiters?: number;
-  /** The name of the store to use, if the module has several. Default: the module's default store. */
+  /** The name of the store, if the module has several. Default: its default store. */
   readonly store?: string;
   /**
    * The purpose of the lock. Default `efficiency`.
    *
-   * - `efficiency`: the lock avoids duplicate work. A rare overlap is acceptable, or is rejected by the resource.
-   * - `correctness`: holders must never overlap. A store that can lose a lock in a failover is refused.
-   *
-   * `correctness` also refuses a store that has no fencing tokens, or does not reach other hosts, which leaves etcd and
-   * ZooKeeper. On the module or a decorator, a refused store fails the start-up. Otherwise it fails the call that
-   * selects it.
+   * - `efficiency`: a rare overlap is acceptable, or is rejected by the resource.
+   * - `correctness`: holders must never overlap. The store must survive a failover, issue fencing tokens and reach
+   *   other hosts, as etcd and ZooKeeper do. Any other fails the start-up, or the call that selects it.
    */
   readonly guarantee?: 'efficiency' | 'correctness';
   /**
-   * The pattern that the key was built from, such as `'order:<id>'`. Events, metrics and traces group locks by it, so
-   * it must be a constant and never the key itself. Default: none; a decorator uses its key template.
+   * The pattern of the key, such as `'order:<id>'`. Events, metrics and traces group locks by it, so it must be a
+   * constant. Default: the template of a decorator.
    */
   readonly template?: string;
   /**
-   * Whether the lock has nothing to do with the transaction that it is acquired in, and ends with its own work.
-   * Otherwise, an exclusive lock lasts until the commit or rollback, so that the next holder sees what was written
-   * under it. Default `false`.
+   * Whether the lock ends with its own work. Otherwise, an exclusive lock lasts until the transaction around it ends,
+   * so that the next holder sees its writes. Default `false`.
    *
-   * Set it only if the lock protects nothing that the transaction reads or writes. It also skips the checks of a lock
-   * in a transaction, such as that for `REPEATABLE READ`. On the module, it suits tests that run in one transaction and
-   * roll it back.
+   * It also skips the check of the isolation level. Set it only if the lock protects nothing that the transaction reads
+   * or writes, or in tests that run in one transaction and roll it back.
    */
   readonly ignoreTransaction?: boolean;
   /**
-   * Whether the lock may be acquired in a transaction whose snapshot is older than it, and so can hide the writes of
-   * its previous holder. It still lasts until the commit. Default `false`.
+   * Whether the transaction may have a snapshot that is older than the lock, and so hides the previous holder's writes.
+   * Default `false`.
    *
-   * That is safe if the transaction reads the protected data only with `FOR UPDATE`, or if all that write that data
-   * are `SERIALIZABLE`. Except on MySQL and MariaDB, it is also safe if it updates all that it reads under the lock.
+   * That is safe if it reads the protected data only with `FOR UPDATE`, or if all writers of that data are
+   * `SERIALIZABLE`.
    */
   readonly ignoreSnapshot?: boolean;
   /** A signal that cancels the wait. The call then rejects with the signal's `reason`. */
@@ -142,7 +104,7 @@ export interface AcquireOptions {
 export interface ContendedInfo {
   /** The keys that the call requested. */
   readonly keys: readonly string[];
-  /** The label of the process that holds the lock, if the store reports it. */
+  /** The label of the holding process, if the store reports it. */
   readonly holder: string | undefined;
   /** The time spent waiting, in milliseconds. */
   readonly waited: number;
@@ -151,67 +113,56 @@ export interface ContendedInfo {
 }
 
 /**
- * The action to take when the key does not become free within `wait`.
+ * The action to take when the key does not become free within `wait`. An outage always throws.
  *
  * - `throw`: the call fails with `LockContendedError`.
- * - `skip`: the callback does not run, and the call returns `undefined`. The Observable or async iterable of a
- *   service completes without a value, and a handler responds without content.
+ * - `skip`: the callback does not run, and the call returns `undefined`, an empty stream or an empty response.
  * - A function: its result is returned in place of the callback's.
  *
- * A store outage is not contention: it throws `LockUnavailableError` regardless of this option.
- *
- * A route, a resolver or a unary gRPC method fails if its Observable completes without a value. If it returns that of a
- * service that can be skipped, add `defaultIfEmpty()`.
+ * A route, a resolver or a unary gRPC method fails if its Observable is empty. If it returns that of a service that can
+ * be skipped, add `defaultIfEmpty()`.
  */
 export type OnContended = 'throw' | 'skip' | ((info: ContendedInfo) => unknown);
 
 /** Options for running a callback or a decorated method under a lock. */
 export interface LockOptions extends Omit<AcquireOptions, 'template'> {
-  /** See {@link AcquireOptions.template}. With several keys: one template for all, or one per key in the same order. */
+  /** See {@link AcquireOptions.template}. With several keys: one for all, or one per key. */
   readonly template?: string | readonly string[];
   /** The action to take when the key does not become free within `wait`. Default `throw`. */
   readonly onContended?: OnContended;
   /**
-   * The effect of a lost lock on the call. `lock.signal` always aborts, and the loss is reported. Default `rollback`.
+   * The effect of a lost lock, besides aborting `lock.signal`. Default `rollback`.
    *
    * - `rollback`: a transaction that keeps the lock, or runs under it, fails with `LockLostError` instead of
-   *   committing, unless `maxHold` has ended the lock. Otherwise, the callback's result is returned unchanged.
-   * - `report`: such a transaction commits too.
-   * - `throw`: like `rollback`, also after `maxHold`. In addition, a call whose callback succeeded fails with
+   *   committing, unless `maxHold` has ended the lock.
+   * - `report`: such a transaction commits.
+   * - `throw`: like `rollback`, even after `maxHold`. Any call whose callback succeeded also fails with
    *   `LockLostError`, which carries the `result`.
    */
   readonly onLost?: 'rollback' | 'report' | 'throw';
   /**
-   * Whether the call, or the transaction that keeps its lock, waits for the release. `false` releases in the
-   * background, which saves a round trip. Exclusion is not affected, but another process that tries at once with
-   * `wait: 0` is often refused. Default `true`.
-   *
-   * A shutdown, `onLost: 'throw'`, `lock.release()`, jobs and leaders always wait.
+   * Whether the call, or its transaction, waits for the release. `false` saves a round trip and keeps the exclusion,
+   * but another process that tries at once with `wait: 0` is often refused. Default `true`.
    */
   readonly awaitRelease?: boolean;
   /**
-   * Whether a nested call runs under the lock that its async call chain already holds. If `false`, it queues like any
-   * other call. If the outer call still holds the key after `wait`, `onContended` applies, where `throw` raises
-   * `LockReentrancyError`. Default `false`.
+   * Whether a nested call runs under the lock that its async call chain holds, instead of queueing behind it. Set it on
+   * the inner call. Default `false`.
    *
-   * Set it on the inner call. The time limits of the outer lock apply, and the key is released when both calls have
-   * ended. The subscribers of a returned Observable run outside the lock, so their calls are not nested.
-   *
-   * If the outer lock has been lost, a reentrant call fails with `LockLostError`. Any other call acquires a new lock,
-   * and must read its data again.
+   * The time limits of the outer lock apply, and the key is released when both calls have ended. The subscribers of a
+   * returned Observable run outside the lock, so their calls are not nested.
    */
   readonly reentrant?: boolean;
   /**
-   * Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies. Default `true`.
-   *
-   * Without a lock, `lock.fencingToken` throws. A module with `false` needs no store, and logs a warning at start-up.
+   * Whether to lock at all. With `false`, for tests and emergencies, the module needs no store, and `lock.fencingToken`
+   * throws. Default `true`.
    */
   readonly enabled?: boolean;
 }
 
 /** Validated {@link LockOptions}, with all defaults applied and durations in milliseconds. */
 export interface ResolvedLockOptions {
-  /** The combination of the `mode` and `permits` options. */
+  /** Combines the options `mode` and `permits`. */
   readonly mode: LockMode;
   readonly permits: number | undefined;
   /** `undefined` for the default of the store. */
@@ -234,7 +185,6 @@ export interface ResolvedLockOptions {
   readonly enabled: boolean;
 }
 
-/** The lease time, unless the store needs a longer one. */
 export const DEFAULT_TTL_MS = 30_000;
 
 export const DEFAULT_LOCK_OPTIONS: ResolvedLockOptions = {
@@ -295,7 +245,6 @@ const LOCK_RULES = {
   enabled: rules.bool,
 } satisfies RulesFor<ResolvedLockOptions>;
 
-/** Returns the rules for all lock options except the named ones. Every option is optional. */
 export function lockRulesExcept<Name extends keyof ResolvedLockOptions>(
   ...excluded: readonly Name[]
 ): LockRulesExcept<Name> {
@@ -310,14 +259,9 @@ type LockRulesExcept<Name> = {
 export const LOCK_OPTION_NAMES = Object.keys(LOCK_RULES) as (keyof ResolvedLockOptions)[];
 
 const CALLBACK_OPTION_NAMES: readonly string[] = ['onContended', 'onLost', 'awaitRelease', 'reentrant', 'enabled'];
-/** The option names of {@link AcquireOptions}. */
 export const ACQUIRE_OPTION_NAMES = LOCK_OPTION_NAMES.filter((name) => !CALLBACK_OPTION_NAMES.includes(name));
 
-/**
- * Validates `given` and merges it over `base`.
- *
- * @param allowed the option names that are valid at `callSite`
- */
+/** Validates `given` and merges it over `base`. */
 export function resolveOptions(
   base: ResolvedLockOptions,
   given: LockOptions | undefined,
@@ -347,7 +291,6 @@ export function resolveOptions(
   return resolved;
 }
 
-/** @throws LockOptionsError if `template` is an array whose length differs from the number of keys */
 export function checkTemplates(
   template: ResolvedLockOptions['template'],
   keys: readonly string[],
@@ -360,13 +303,7 @@ export function checkTemplates(
   );
 }
 
-/**
- * Separates the `(options?, callback)` arguments of `withLock()` and similar methods.
- *
- * @param call the name of the method, for error messages
- * @param leading the names of the parameters before the options
- * @throws LockOptionsError if the callback is missing or comes before the options
- */
+/** Separates the `(options?, callback)` arguments of `withLock()` and similar methods. */
 export function optionsAndBody<O extends object, B extends (...args: never[]) => unknown>(
   options: O | B | undefined,
   body: B | undefined,

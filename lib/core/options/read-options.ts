@@ -3,21 +3,17 @@ import { LockOptionsError } from '../errors/index.js';
 import { refuseBareNumber } from './duration.js';
 import { isObject, optionError, secret, type Rule, type Rules, type Values } from './rules.js';
 
-/** Constraints on an options object as a whole, and the context for its error messages. */
 interface OptionsShape {
-  /** The function that receives the options, as named in error messages. */
   readonly callSite: string;
-  /** An example of valid options, shown in error messages. */
   readonly example: string;
-  /** Two options of which exactly one must be set: the application's own client, or the server address. */
+  /** Exactly one must be set: the application's own client, or the server address. */
   readonly either?: readonly [own: string, address: string];
-  /** Options that are valid only with the address, each mapped to advice for users who pass their own client. */
+  /** Options that need the address, each with advice for users who pass a client. */
   readonly onlyWithAddress?: Readonly<Record<string, string>>;
   /** Whether the options are those of one call, which may compute its timeouts. */
   readonly isCall?: boolean;
 }
 
-/** The advice for an option that is probably read from an unset environment variable. */
 export const CHECK_VARIABLE = 'Check the variable that it comes from';
 
 /** Declared without a unit, these must be 0 or at least 100 ms. */
@@ -29,11 +25,7 @@ type Given = Readonly<Record<string, unknown>>;
 const ADDRESS =
   /^(host(name)?|port|ur[il]|endpoint|server|node|address|path|file|database|db|connection(string)?|user(name)?)s?$/i;
 
-/**
- * Validates an options object and applies the defaults.
- *
- * @throws LockOptionsError that names the first invalid option, its value and the allowed values
- */
+/** Validates an options object and applies the defaults. */
 export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, options: unknown): Values<R> {
   const { callSite, example, either, onlyWithAddress = {} } = shape;
   const given = requireOptions(options, callSite, example);
@@ -49,7 +41,6 @@ export function readOptions<R extends Rules>(shape: OptionsShape, rules: R, opti
   return applyRules(rules, given, callSite);
 }
 
-/** Creates a rule for an option that is itself an options object. */
 export function nested<R extends Rules>(allowed: string, rules: R): Rule<Values<R>> {
   const known = Object.keys(rules);
   return (value, name, callSite) => {
@@ -70,7 +61,6 @@ export function requireOptions(options: unknown, callSite: string, example: stri
   throw optionError(callSite, `the options are ${showKind(options)}, but must be an object such as ${example}`);
 }
 
-/** @throws LockOptionsError unless exactly one of the two options is set */
 export function requireOne(given: Given, [first, second]: readonly [string, string], shape: OptionsShape): void {
   const { callSite, example } = shape;
   if ((given[first] === undefined) !== (given[second] === undefined)) return;
@@ -85,12 +75,10 @@ export function requireOne(given: Given, [first, second]: readonly [string, stri
   throw optionError(callSite, `${problem}. Give one: ${example}`);
 }
 
-/** Describes a server address that is undefined, most likely because its environment variable is not set yet. */
 export function describeUndefinedAddress(name: string): string {
   return `${name} is undefined. ${CHECK_VARIABLE}. If ConfigModule loads it, read it in forRootAsync()`;
 }
 
-/** Describes an option that is written, but whose object, such as a client or a pool, does not exist. */
 export function describeUndefinedOption(name: string): string {
   return (
     `${name} is undefined. The options are read before any onModuleInit(), so if that hook creates it, ` +
@@ -98,7 +86,6 @@ export function describeUndefinedOption(name: string): string {
   );
 }
 
-/** Rejects unknown options, so that a misspelt one is not silently ignored. */
 export function refuseUnknown(given: Given, shape: OptionsShape, known: readonly string[]): void {
   const unknown = Object.keys(given).find((name) => !known.includes(name));
   if (unknown === undefined) return;
@@ -108,7 +95,6 @@ export function refuseUnknown(given: Given, shape: OptionsShape, known: readonly
   });
 }
 
-/** Rejects a class instance, such as a client or a pool, that was passed in place of the options object. */
 function refuseInstance(given: Given, { callSite, example }: OptionsShape): void {
   const { name = 'Object' } = Object(given.constructor) as { readonly name?: string };
   if (name === 'Object') return;
@@ -131,9 +117,6 @@ function unknownOption(
   );
 }
 
-/**
- * Suggests the known name with the smallest edit distance (at most a third of its length), or else a substring match.
- */
 function nearest(name: string, known: readonly string[]): string | undefined {
   const given = name.toLowerCase();
   for (let changes = 0; changes <= given.length / 2; changes += 1) {

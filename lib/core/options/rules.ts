@@ -3,29 +3,20 @@ import type { Clock, LockStore } from '../contract/index.js';
 import { LockOptionsError } from '../errors/index.js';
 import { LIFETIME, parseDuration, type Duration, type DurationRule } from './duration.js';
 
-/**
- * Validates one option and returns its parsed value. `value` is `undefined` if the option is not set; `name` and
- * `callSite` appear in the error message.
- */
+/** Validates one option, which may be unset, and returns its parsed value. */
 export type Rule<T> = (value: unknown, name: string, callSite: string) => T;
 
 export type Rules = Readonly<Record<string, Rule<unknown>>>;
 
-/** The parsed option values that a set of rules returns. */
 export type Values<R extends Rules> = { readonly [Name in keyof R]: ReturnType<R[Name]> };
 
-/** A rule for every option of an interface. */
 export type RulesFor<Options> = { readonly [Name in keyof Required<Options>]: Rule<unknown> };
 
 export function optionError(callSite: string, problem: string, cause?: unknown): LockOptionsError {
   return new LockOptionsError(`${callSite}: ${problem}.`, cause);
 }
 
-/**
- * Creates a rule from a function that describes an invalid value, and returns `undefined` for a valid one.
- *
- * @param advice a further sentence for the error, without its period
- */
+/** Creates a rule. `problemOf` describes an invalid value, and `advice` is a sentence without its period. */
 export function must<T>(allowed: string, problemOf: (value: unknown) => string | undefined, advice?: string): Rule<T> {
   const expected = advice === undefined ? allowed : `${allowed}. ${advice}`;
   return (value, name, callSite) => {
@@ -39,7 +30,7 @@ export function check<T>(allowed: string, test: (value: unknown) => boolean): Ru
   return must(allowed, (value) => (test(value) ? undefined : show(value)));
 }
 
-/** Creates a rule for an option that may contain a secret. Errors do not quote string values. */
+/** Like {@link check}, but errors do not quote string values. */
 export function secret<T>(allowed: string, test: (value: unknown) => boolean): Rule<T> {
   return must(allowed, (value) => (test(value) ? undefined : showKind(value)));
 }
@@ -52,17 +43,14 @@ export function withDefault<T>(fallback: unknown, rule: Rule<T>): Rule<T> {
   return (value = fallback, name, callSite) => rule(value, name, callSite);
 }
 
-/** Creates a rule that parses a duration into milliseconds. */
 export function duration(limits: DurationRule): Rule<number> {
   return (value, name, callSite) => parseDuration(value, limits, name, callSite);
 }
 
-/** Like {@link duration}, for a lifetime: without a unit, it must be whole seconds. */
 export function lifetime(limits: DurationRule): Rule<number> {
   return duration({ ...limits, ...LIFETIME });
 }
 
-/** Creates a rule that parses a duration into milliseconds, with `fallback` as its default. */
 export function durationOr(fallback: Duration, min = 10): Rule<number> {
   return withDefault(fallback, duration({ min }));
 }
@@ -78,7 +66,6 @@ export function oneOf<T extends string>(...allowed: readonly T[]): Rule<T> {
   return check(`${quoted.slice(0, -1).join(', ')} or ${quoted.at(-1)}`, (value) => allowed.includes(value as T));
 }
 
-/** Creates a rule for a string that matches `pattern`. */
 export function text(allowed: string, pattern: RegExp): Rule<string> {
   return check(allowed, (value) => typeof value === 'string' && pattern.test(value));
 }
@@ -91,7 +78,6 @@ export function count(min: number, max = Infinity, meaning = ''): Rule<number> {
   );
 }
 
-/** The rule for a count that can be unlimited. */
 export const limit: Rule<number> = check(
   'a whole number from 0, or Infinity',
   (value) => typeof value === 'number' && value >= 0 && (Number.isInteger(value) || value === Infinity),
@@ -101,7 +87,6 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === 'object' && value !== null;
 }
 
-/** Creates a rule for an object that has all of `methods`. */
 export function having<T>(allowed: string, ...methods: readonly string[]): Rule<T> {
   return secret(allowed, (value) => methodsMissing(value, methods).length === 0);
 }
@@ -121,7 +106,6 @@ export const object = secret<Readonly<Record<string, unknown>>>('an object', isO
 
 const STORE_METHODS = ['open', 'acquire', 'abandon', 'inspect', 'forceRelease', 'close'] as const;
 
-/** Accepts a store, as returned by `redisStore()` and the other store factories. */
 export const store: Rule<LockStore> = (value, name, callSite) => {
   const missing = methodsMissing(value, STORE_METHODS);
   if (missing.length === 0) return value as LockStore;

@@ -5,21 +5,15 @@ import type { LockEngine } from '../engine/lock-engine.js';
 import { canonicalKey, CLAIM_PREFIX } from '../keys/index.js';
 import { readOptions, rules, type RulesFor } from '../options/index.js';
 
-/** One holder of a key, as reported by the store. A field is `undefined` if the store does not provide it. */
+/** One holder of a key. A field is `undefined` if the store does not report it. */
 export interface LockHolder {
-  /**
-   * The label of the holding process: its `instance` option, or its host name and process id. Redlock does not report
-   * it when it shares the keys of the `redlock` package.
-   */
+  /** The `instance` of the holding process. Absent on keys that are shared with the `redlock` package. */
   readonly holder: string | undefined;
-  /** The time since the lock was acquired, in milliseconds. etcd, ZooKeeper and Redlock do not report it. */
+  /** The time since the acquisition, in ms. Absent on etcd, ZooKeeper and Redlock. */
   readonly age: number | undefined;
-  /** The time until the lease expires unless it is renewed, in milliseconds. ZooKeeper does not report it. */
+  /** The time until the lease expires unless it is renewed, in ms. Absent on ZooKeeper. */
   readonly remaining: number | undefined;
-  /**
-   * The fencing token that the store granted. After local hand-offs, the current holder's token is slightly greater.
-   * PostgreSQL and Redlock do not report it.
-   */
+  /** The token that the store granted, before any local hand-offs. Absent on PostgreSQL and Redlock. */
   readonly fencingToken: bigint | undefined;
 }
 
@@ -29,16 +23,13 @@ export interface LockInspection extends LockHolder {
   /** The name of the store in the module. */
   readonly store: string;
   /**
-   * The number of requests in the store's queue, which Redlock does not report. A process has one for all of its
-   * exclusive calls, and none while it holds the key itself, so calls can be waiting even if this is 0.
+   * The number of requests in the store's queue. A process has one for all of its exclusive calls, and none while it
+   * holds the key, so calls can be waiting even at 0. Absent on Redlock.
    */
   readonly waiters: number | undefined;
-  /** The number of callers in this process that are waiting for the key. */
+  /** The number of callers that wait in this process. */
   readonly localWaiters: number;
-  /**
-   * The maximum number of concurrent holders: 1 for an exclusive lock, `Infinity` for a shared one, or the number of
-   * permits.
-   */
+  /** The maximum number of concurrent holders: 1, the number of permits, or `Infinity` for a shared lock. */
   readonly limit: number;
   /** All holders of the key, oldest first. */
   readonly holders: readonly LockHolder[];
@@ -46,11 +37,11 @@ export interface LockInspection extends LockHolder {
 
 /** Options for `LockService.list()`. */
 export interface ListOptions {
-  /** A prefix that the listed keys must start with. Default: all keys. */
+  /** The prefix of the listed keys. Default: all keys. */
   readonly prefix?: string;
   /** The maximum number of keys to return, from 1 to 10,000. Default 100. */
   readonly limit?: number;
-  /** The name of the store to use, if the module has several. */
+  /** The name of the store, if the module has several. */
   readonly store?: string;
 }
 
@@ -77,7 +68,7 @@ export async function list(engine: LockEngine, backend: Backend, request: ListRe
   return found.map((each) => toInspection(engine, backend, each.key, each));
 }
 
-/** Returns the owner tokens of a key's holders in sorted order, or `undefined` unless the store reports them all. */
+/** Returns the sorted owner tokens of a key's holders, if the store reports them all. */
 export function ownersOf(found: StoreInspection): string[] | undefined {
   const owners = holdersOf(found).map(({ owner }) => owner);
   return owners.every((owner) => owner !== undefined) ? owners.sort() : undefined;

@@ -15,7 +15,6 @@ import {
   type ResolvedLockOptions,
 } from '../options/index.js';
 
-/** The module's defaults for every lock. */
 export type LockDefaults = ResolvedLockOptions & {
   readonly store: string;
   /** Whether the module has the option `wait`, which then applies to event handlers too. */
@@ -23,42 +22,35 @@ export type LockDefaults = ResolvedLockOptions & {
 };
 
 /**
- * Set while an idempotent call repeats the work of another process. If that has crashed, its locks can outlast the
+ * Set while an idempotent call repeats the work of another process. After a crash, that one's locks can outlast the
  * lease of its record, because each is renewed at its own time.
  */
 export const takeover = new AsyncContext<true>();
 
-/** The default wait of an event. It is finite, so that a key that is always overloaded fails visibly. */
+/** Finite, so that a key that is always overloaded fails visibly. */
 export const EVENT_WAIT_MS = 5 * 60_000;
 
-/** What the rules for events and transactions add to a call. With `currentWait`, the call has the wait of an event. */
+/** What events and transactions add to a call. `currentWait` gives it the wait of an event. */
 export type LockControls = Pick<LockCall, 'currentWait' | 'onGranted'>;
 
 type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySignal' | 'endless' | 'shouldRetry'>;
 
 /**
- * The internal provider behind `LockService` and the decorators: validates calls, applies the module's defaults, and
- * passes them to the engine.
+ * The provider behind `LockService` and the decorators: validates calls, and applies the module's defaults.
  *
- * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those
- * cannot be read.
+ * Like every provider, it has no `#private` members, which cannot be read through the Proxy of an instrumentation.
  */
 export class LockRuntime {
   /** Decorators pass the same frozen options to every call, so they are validated once. */
   private readonly resolved = new WeakMap<LockOptions, ResolvedLockOptions>();
 
-  /** @param wallClock returns the time in ms since the epoch */
   constructor(
     readonly engine: LockEngine,
     readonly defaults: LockDefaults,
     readonly wallClock = () => Date.now(),
   ) {}
 
-  /**
-   * Runs `body` while holding the keys.
-   *
-   * @throws LockKeyError, LockOptionsError synchronously, for invalid input
-   */
+  /** Runs `body` while holding the keys. Throws synchronously for invalid input. */
   withLock<T>(
     givenKeys: string | readonly string[],
     givenOptions: LockOptions | undefined,
@@ -88,7 +80,6 @@ export class LockRuntime {
     return this.engine.run(call, body);
   }
 
-  /** Builds the call for a lock that is released manually. Such a lock is never reentrant. */
   manualCall(key: string, options: ResolvedLockOptions, callSite: string, controls: LockControls = {}): LockCall {
     return {
       ...controls,
@@ -100,11 +91,6 @@ export class LockRuntime {
     };
   }
 
-  /**
-   * Validates options and merges them with the module's defaults.
-   *
-   * @param allowed the option names that are valid at `callSite`; default: all
-   */
   resolve(given: LockOptions | undefined, callSite: string, allowed?: readonly string[]): ResolvedLockOptions {
     if (given === undefined) return this.defaults;
     if (allowed !== undefined || !Object.isFrozen(given))
@@ -114,17 +100,11 @@ export class LockRuntime {
     return resolved;
   }
 
-  /** Returns the store that `options` names, or the default store. */
   backend(options: { readonly store?: string } | undefined, callSite: string): Backend {
     const { store = this.defaults.store } = this.resolve(options, callSite, ['store']);
     return this.engine.backend(store, callSite);
   }
 
-  /**
-   * Returns the store for a lock.
-   *
-   * @throws LockOptionsError if it does not exist, or does not support the options
-   */
   backendFor(options: ResolvedLockOptions, callSite: string): Backend {
     const backend = this.engine.backend(options.store ?? this.defaults.store, callSite);
     if (options.enabled) requireSupport(backend, options, callSite);
@@ -141,7 +121,7 @@ function fallbackFor<T>({ onContended }: ResolvedLockOptions, keys: readonly str
 }
 
 /**
- * The options of a resumed lock. The defaults are those of the module, not those of the lock that was detached.
+ * The options of a resumed lock. Their defaults are the module's, not those of the detached lock.
  *
  * @experimental It can change in any release.
  */
@@ -150,7 +130,6 @@ export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'renew' | 'maxHold' | '
 const CALL_SITE = 'resume()';
 const OPTION_NAMES: readonly (keyof ResumeOptions)[] = ['ttl', 'renew', 'maxHold', 'template'];
 
-/** Validates a handle and its options, and takes over the lock. */
 export async function resume(runtime: LockRuntime, handle: string, given: ResumeOptions | undefined): Promise<Lock> {
   const { store, keys, secrets } = decodeHandle(handle, CALL_SITE);
   const options = { ...runtime.resolve(given, CALL_SITE, OPTION_NAMES), store, mode: EXCLUSIVE, minHold: 0 };
