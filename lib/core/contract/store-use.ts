@@ -1,22 +1,17 @@
-/** What lock stores and record stores have in common. */
 export interface Reusable<S> {
   duplicate?(): S;
   close(options?: { readonly keepHolds?: boolean }): Promise<void>;
 }
 
-/** The number of applications that use each store object now. Zero: it was used, and is closed. */
+/** The number of applications that use each store. Zero means that it has been closed. */
 const users = new WeakMap<object, number>();
 
 /**
- * One application's use of a configured store.
- *
- * `forRoot({ store })` is evaluated once per process, but tests start many applications from it, in sequence or at
- * once. The first one uses the given object, and each later one a duplicate. A store without `duplicate()` is shared,
- * and closed by its last user.
+ * One application's use of a configured store. `forRoot({ store })` is evaluated once, but tests start many
+ * applications from it, so each one after the first gets a duplicate, if the store can make one.
  */
 export class StoreUse<S extends Reusable<S>> {
   readonly store: S;
-  /** Whether an earlier application has closed {@link store}. */
   readonly wasClosed: boolean;
   #closing: Promise<void> | undefined;
 
@@ -27,7 +22,6 @@ export class StoreUse<S extends Reusable<S>> {
     users.set(this.store, (others ?? 0) + 1);
   }
 
-  /** Closes the store, unless another application still uses it. Idempotent. */
   close(options?: { readonly keepHolds?: boolean }): Promise<void> {
     return (this.#closing ??= this.#close(options));
   }
@@ -39,7 +33,6 @@ export class StoreUse<S extends Reusable<S>> {
   }
 }
 
-/** Returns the result of `create`, with a `duplicate()` that calls `create` again. */
 export function duplicable<S extends object>(create: () => S): S {
   // Not enumerable: a wrapper made by spreading the store must not be replaced by an unwrapped duplicate.
   return Object.defineProperty(create(), 'duplicate', { value: () => duplicable(create) });
