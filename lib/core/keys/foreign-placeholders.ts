@@ -5,15 +5,13 @@ import { LockKeyError } from '../errors/index.js';
 import { checkLength } from './lock-key.js';
 import { NameTemplate } from './template.js';
 
-/** What a declared key can read. */
 export interface KeyContext {
-  /** The names and positions of the method's parameters, including destructured names. */
   readonly names: readonly string[];
-  /** Whether a tag may be followed by `rest`, which has no placeholder that depends on the call. */
+  /** Whether a tag may be followed by `rest`, which does not depend on the call. */
   readonly allowsTag: (rest: string) => boolean;
-  /** Returns the advice for a placeholder that names no parameter. `path` is empty if it has no name. */
+  /** `path` is empty for a placeholder without a name. */
   readonly advise: (path: string) => string;
-  /** Says how to keep the key as it is. */
+  /** The advice on how to keep the key as it is. */
   readonly literally: string;
   readonly callSite: string;
 }
@@ -24,12 +22,12 @@ const ENCLOSED = String.raw`(?:${NAME}|\d+)(?:[.-][\p{ID_Continue}$]+)*`;
 const IN_WORD = String.raw`(?<=[\p{L}\p{N}>])`;
 
 /**
- * The spellings, by how much they say:
- * - `own` is a placeholder of this package.
+ * The placeholder styles, by capture group:
+ * - `own` is this package's.
  * - `sure` has no other meaning: `${id}`, `#{#id}`, `{{id}}`, `{ id }`, `{}`, `%s`, `%(id)s`, `$1` and `?`.
  * - `word` is usually text: `Orders#pay`, `Orders::pay`, `@acme/billing`.
- * - `tag` is a placeholder or a tag, such as a Redis hash tag: `{id}` and `[id]`.
- * - `marked` is rarely anything but a placeholder: `#id`, `$id`, `/:id` and `%id%`.
+ * - `tag` can also be a tag, such as a Redis hash tag: `{id}` and `[id]`.
+ * - `marked` is almost always a placeholder: `#id`, `$id`, `/:id` and `%id%`.
  */
 const SPELLINGS = new RegExp(
   [
@@ -47,11 +45,7 @@ const BARE_NAMES = new RegExp(String.raw`^(?:${PATH}|\d+(?:\.${PATH})?)$|(?<=:)$
 /** Names that are never those of a tag. */
 const NAMES_A_VALUE = /^(?:this|ctx)\.|(?:^|[._-])(?:id|ID)$|\p{Ll}I[dD]$/u;
 
-/**
- * Refuses text that can be a placeholder, unless it stands where a tag does and names neither a parameter nor an ID.
- *
- * @throws LockKeyError
- */
+/** Refuses text that can be a placeholder, unless it stands where a tag does and names no parameter or ID. */
 export function refuseForeignPlaceholders(template: string, context: KeyContext): void {
   checkLength(template.replace(/<[^<>]*>/g, ''), 'the key', context.callSite);
   const isParameter = (path: string): boolean => context.names.includes(path.split('.')[0] as string);
@@ -79,13 +73,7 @@ export function refuseForeignPlaceholders(template: string, context: KeyContext)
   if (!template.includes('<')) for (const [text] of template.matchAll(BARE_NAMES)) if (isParameter(text)) refuse(text);
 }
 
-/**
- * Returns the key of a job or an election, which has no arguments to read. An arrow function returns a key whose text
- * is meant literally.
- *
- * @param advise returns the advice for a placeholder
- * @throws LockKeyError
- */
+/** Returns the key of a job or an election. An arrow function returns a key that is meant literally. */
 export function declaredName(key: unknown, callSite: string, advise: KeyContext['advise']): unknown {
   if (typeof key === 'function' && key.length === 0 && key.prototype === undefined) return (key as () => unknown)();
   if (typeof key !== 'string') return key;
@@ -96,7 +84,7 @@ export function declaredName(key: unknown, callSite: string, advise: KeyContext[
   return key;
 }
 
-/** Returns what a placeholder reads, as this package spells it, or `''` if it does not say. */
+/** Returns the path that a placeholder reads, or `''` if it names none. */
 function pathIn(text: string): string {
   // SpEL writes a position as #p0 or #a0. Other tools count from 1, or in the order of the placeholders.
   const inner = text.replace(/^%\((.*)\)[sd]$/, '$1').replace(/#[pa](?=\d+\b)/, '#');

@@ -17,42 +17,34 @@ import { parseTemplate, type Placeholder } from './template.js';
 
 type AnyFunction = (...args: never[]) => unknown;
 
-/** The parts of a method call that a key can be derived from. */
 export interface Call {
   readonly self: unknown;
   readonly args: readonly unknown[];
-  /** Returns the request that the call serves, if any. */
   readonly request: () => unknown;
-  /** Returns whether locking is disabled for the call. Its key then excludes nobody, and needs no request. */
+  /** Returns whether locking is disabled, so that the key needs no request. */
   readonly isUnlocked?: () => boolean;
 }
 
 export type ResolveKeys = (call: Call) => readonly string[];
 
-/** The key of a decorated method: a template, an array of templates, or a function of the method's arguments. */
 export type KeySource = string | readonly string[] | ((...args: never[]) => string | readonly string[]);
 
 export interface MethodInfo {
   readonly method: AnyFunction;
   /** The parameter positions, by the names assigned with `@LockKey`. */
   readonly named: ReadonlyMap<string, number>;
-  /** The number of parameters in the source, if the compiler has recorded it. */
+  /** The number of parameters, if the compiler has recorded it. */
   readonly arity?: number | undefined;
-  /** Returns the type that the compiler has recorded for a parameter, or for a property of it: `['0', 'id']`. */
+  /** Returns the recorded type of a parameter, or of its property: `['0', 'id']`. */
   readonly typeAt?: ((path: readonly string[]) => unknown) | undefined;
-  /** The position of the parameter that is declared to receive the request. */
+  /** The position of the parameter that receives the request. */
   readonly requestAt?: number | undefined;
-  /** The location of the method, for error messages. */
   readonly callSite: string;
-  /** What else a key function needs in order to replace the template, for error messages. */
+  /** Further advice for replacing the template with a key function. */
   readonly withFunction?: string | undefined;
 }
 
-/**
- * Creates the function that derives a method's keys from a call.
- *
- * @throws LockKeyError for every mistake that can be detected without a call
- */
+/** Creates the function that derives a call's keys. Mistakes that need no call to be detected throw here. */
 export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   if (typeof source === 'function') return functionResolver(source, info);
   const templates: readonly unknown[] = Array.isArray(source) ? source : [source];
@@ -64,13 +56,12 @@ export function keyResolver(source: KeySource, info: MethodInfo): ResolveKeys {
   return (call) => resolvers.map((resolve) => resolve(call));
 }
 
-/** Whether a key has a `<ctx.…>` placeholder that refers to the request. A parameter named `ctx` takes precedence. */
+/** Whether a `<ctx.…>` placeholder refers to the request. A parameter named `ctx` takes precedence. */
 export function readsRequest(key: unknown, { method, named, callSite }: MethodInfo): boolean {
   const hasPlaceholder = [key].flat().some((template) => typeof template === 'string' && template.includes('<ctx.'));
   return hasPlaceholder && !named.has('ctx') && !parametersOf(method, callSite).has('ctx');
 }
 
-/** Returns the parameters of which a template reads no part, by their names, or else by their positions. */
 export function unreadParameters(template: string, info: MethodInfo): string[] {
   const { method, named, arity, callSite } = info;
   const { names, isComplete } = declaredParameters(method);
@@ -153,14 +144,13 @@ function contextOf(template: string, info: MethodInfo, parameters: Parameters, i
   };
 }
 
-/** Without the compiler's count, a method with hidden names is taken to have one parameter at least. */
 function parameterCount({ method, arity }: MethodInfo): number {
   if (arity !== undefined) return arity;
   const { names, isComplete } = declaredParameters(method);
   return Math.max(names.length, method.length, isComplete ? 0 : 1);
 }
 
-/** Whether a minifier may have given this name to another parameter. One that has run leaves no longer name. */
+/** Whether a minifier may have given this name to another parameter. A minifier leaves no long names. */
 function mayBeMinified(name: string, method: AnyFunction): boolean {
   if (!/^.$/u.test(name)) return false;
   const { names, isComplete } = declaredParameters(method);
@@ -275,9 +265,9 @@ function requireReadable(
 }
 
 /**
- * Returns the advice for a placeholder whose name cannot be read. It has a position only if the source shows it,
+ * Returns the advice for a placeholder whose name cannot be read. It gives a position only if the source shows it,
  * because a wrong one silently locks another argument. For a destructured parameter, `@LockKey()` alone would select
- * the whole object, which every call would refuse as a key.
+ * the whole object.
  */
 function alternativesTo({ root, path }: Placeholder, method: AnyFunction): string {
   const written = (starts: readonly string[]) => starts.map((start) => `<${[start, ...path].join('.')}>`).join(' or ');

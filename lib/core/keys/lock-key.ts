@@ -4,30 +4,21 @@ import { show, showKey } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 import { hasMethod, isObject } from '../options/rules.js';
 
-/**
- * A placeholder that was not substituted. It cannot match a value, because {@link valueEncoder} escapes `<` and `{`.
- */
+/** A placeholder that was not substituted. It cannot match a value, in which `<` and `{` are escaped. */
 const PLACEHOLDER = /<[\p{ID_Start}$_\d][\p{ID_Continue}$.-]*>|\$\{/u;
 
 /**
- * A client often chooses a key. V8 hashes a string of more than 16,383 characters by its length alone, so such keys
- * would collide in every `Map`, and stall the event loop. The limit leaves room for the encoding of a record's key.
+ * V8 hashes a string of more than 16,383 characters by its length alone, so a client's long keys would collide in every
+ * `Map`, and stall the event loop. The limit leaves room for the encoding of a record's key.
  */
 export const MAX_KEY_LENGTH = 2_048;
 
-/**
- * The prefix of all that jobs store. No lock key can start with it, because `checkKey()` takes it for a placeholder.
- */
+/** The prefix of all that jobs store. `checkKey()` takes it for a placeholder, so no lock key can have it. */
 export const CLAIM_PREFIX = '<tick>:';
-/** Each key of a call takes a queue, a lease and a request to the store, and a client may choose their number too. */
+/** A client may choose the number of keys, and each takes a queue, a lease and a request. */
 const MAX_KEYS = 1_000;
 
-/**
- * Validates a key that the application built.
- *
- * @param several advice on how to lock several keys, shown if `key` is an array
- * @throws LockKeyError unless `key` is a non-empty, well-formed string of limited length, without a placeholder
- */
+/** Validates a key that the application built. `several` is the advice to show for an array. */
 export function checkKey(key: unknown, callSite: string, several?: string): string {
   const text = checkText(key, callSite, several);
   const placeholder = PLACEHOLDER.exec(text)?.[0];
@@ -38,7 +29,7 @@ export function checkKey(key: unknown, callSite: string, several?: string): stri
   );
 }
 
-/** Like {@link checkKey}, for a key from an external source, which may contain text that looks like a placeholder. */
+/** Like {@link checkKey}, for an external key, which may look like a placeholder. */
 export function checkText(key: unknown, callSite: string, several?: string): string {
   if (Array.isArray(key) && several !== undefined) {
     throw new LockKeyError(`${callSite} takes one key, and was given an array. ${several} Nothing was locked.`);
@@ -56,11 +47,6 @@ export function checkText(key: unknown, callSite: string, several?: string): str
   return key;
 }
 
-/**
- * Returns a key, or a value that becomes part of one, unless it is too long.
- *
- * @throws LockKeyError if `text` has more than {@link MAX_KEY_LENGTH} characters
- */
 export function checkLength(text: string, name: string, callSite: string): string {
   if (text.length <= MAX_KEY_LENGTH) return text;
   throw new LockKeyError(
@@ -69,7 +55,6 @@ export function checkLength(text: string, name: string, callSite: string): strin
   );
 }
 
-/** @throws LockKeyError if a list of keys is empty, or has more than {@link MAX_KEYS} entries */
 export function checkCount({ length }: readonly unknown[], callSite: string): void {
   if (length === 0) {
     throw new LockKeyError(`${callSite}: the list of keys is empty, so there is nothing to lock. Nothing was locked.`);
@@ -82,11 +67,6 @@ export function checkCount({ length }: readonly unknown[], callSite: string): vo
   }
 }
 
-/**
- * Validates one key or an array of keys, and returns an array.
- *
- * @throws LockKeyError if a key is invalid, or the array is empty or too long
- */
 export function checkKeys(keys: unknown, callSite: string): readonly string[] {
   // A promise is refused below. If it rejects, that must not become an unhandled rejection.
   if (keys instanceof Promise) keys.catch(() => undefined);
@@ -99,11 +79,8 @@ export function checkKeys(keys: unknown, callSite: string): readonly string[] {
 }
 
 /**
- * The types of value that can be interpolated into a key.
- *
- * A BSON `ObjectId` or `UUID` gives the same key as its hex string. A `Temporal` date or time gives its ISO text, in
- * UTC if it has a time zone. For any other object, use the property that identifies it, and for a `Date`, its
- * `toISOString()`.
+ * A value in a key. A BSON `ObjectId` or `UUID` gives its hex string. A `Temporal` date or time gives its ISO text, in
+ * UTC if it has a time zone.
  */
 export type KeyValue =
   | string
@@ -113,24 +90,16 @@ export type KeyValue =
   | { readonly _bsontype: string; toHexString(): string }
   | { readonly [Symbol.toStringTag]: `Temporal.${'Instant' | 'ZonedDateTime' | `Plain${string}`}` };
 
-/** Validates and escapes one value for use in a key. */
 type EncodeValue = (value: unknown, name: string, callSite: string) => string;
 
 /** A value in a key, and the literal text that follows it. */
 interface KeyPart<Source> {
-  /** The name of the value, for error messages. */
   readonly name: string;
   readonly read: (source: Source) => unknown;
   readonly next: string;
 }
 
-/**
- * Creates the function that fills in a template. That function validates and escapes each value, and checks the length
- * of the result.
- *
- * @param start the literal text before the first value
- * @param subject what error messages call the result
- */
+/** Creates the function that fills in a template, validating and escaping each value. */
 export function keyBuilder<Source>(
   start: string,
   parts: readonly KeyPart<Source>[],
@@ -148,11 +117,8 @@ export function keyBuilder<Source>(
 const COLON = 0x3a;
 
 /**
- * Creates an encoder for values that are followed by the literal `next`.
- *
- * The end of a value must be unambiguous, or `('x:y', 'z')` and `('x', 'y:z')` would produce the same key. The encoder
- * therefore percent-escapes `:`, `%`, control characters and the first character of `next`. It also escapes `<` and
- * `{`, which would look like an unsubstituted placeholder.
+ * Creates an encoder for values that are followed by the literal `next`. It escapes `:` and the first character of
+ * `next`, or `('x:y', 'z')` and `('x', 'y:z')` would give one key. `<` and `{` would look like a placeholder.
  */
 function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
@@ -164,11 +130,6 @@ function valueEncoder(next: string): EncodeValue {
   };
 }
 
-/**
- * Rejects a number that may be a rounded ID, and so the key of another ID too.
- *
- * @throws LockKeyError if `value` is an integer outside the safe range
- */
 export function refuseUnsafeInteger(value: unknown, name: string, callSite: string): void {
   if (!Number.isInteger(value) || Number.isSafeInteger(value)) return;
   throw new LockKeyError(
@@ -218,18 +179,13 @@ function percentEscape(character: string): string {
 
 /**
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as
- * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide.
+ * `@DistributedLock('order:<id>')`. Values are validated and percent-escaped, so different values never collide.
  *
- * A value has its `:`, `%`, `<`, `{` and control characters percent-escaped, and also the character that follows it in
- * the template. A key with an unresolved placeholder, such as `'order:<id>'` in plain quotes, is refused by
- * `LockService`.
+ * In any key, UUIDs and runs of exactly 24 or 32 hexadecimal digits are locked in lower case. Put a `:` around such an
+ * ID: directly after `cache`, the `e` would count as one of its digits.
  *
- * However a key was built, each UUID with hyphens and each run of exactly 24 or 32 hexadecimal digits is locked in
- * lower case. Put a `:` before and after such an ID: directly after `cache`, the `e` would count as one of its digits.
- *
- * @throws LockKeyError if a value is `undefined`, `null`, `''`, `NaN`, an unsafe integer or not a {@link KeyValue}, if
- *   the escaped key has more than 2,048 characters, if two values have no separator, if a segment is empty, or if
- *   `lockKey` is not used as a tag
+ * @throws LockKeyError if a value is empty, `NaN`, an unsafe integer or not a {@link KeyValue}, or if the key is
+ * malformed or exceeds 2,048 characters
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
   let build = tagBuilders.get(literals);
@@ -243,8 +199,8 @@ export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyV
 type BuildKey = (values: readonly KeyValue[]) => string;
 
 /**
- * Caches a builder for each place that uses {@link lockKey}, which makes a call several times faster. A key function
- * runs for every item of a client's list before that list can be refused, and blocks the event loop meanwhile.
+ * Makes {@link lockKey} several times faster. That matters because a key function blocks the event loop for every item
+ * of a client's list before the list can be refused.
  */
 const tagBuilders = new WeakMap<TemplateStringsArray, BuildKey>();
 
@@ -266,7 +222,7 @@ function tagBuilder(literals: TemplateStringsArray): BuildKey {
   return keyBuilder(start, parts, callSite);
 }
 
-/** Rejects a key with an empty segment. Only the literal parts need checking, because a value is never empty. */
+/** Only the literal parts need checking, because a value is never empty. */
 export function refuseEmptySegment(literals: readonly string[], callSite: string): void {
   if (!/^:|::|:$/.test(literals.join('…'))) return;
   throw new LockKeyError(

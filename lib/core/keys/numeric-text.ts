@@ -2,7 +2,7 @@
 import { show } from '../../utils/show.js';
 import { LockKeyError } from '../errors/index.js';
 
-/** Whether a value of a declared `number` or `bigint` is a string, other than the canonical text of its number. */
+/** Whether a declared `number` or `bigint` is a string other than its canonical text. */
 export function isMisspelt(value: unknown, type: unknown): value is string {
   if (typeof value !== 'string' || value === '') return false;
   if (type === BigInt) return !/^(0|-?[1-9]\d*)$/.test(value);

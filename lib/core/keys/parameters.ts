@@ -1,34 +1,32 @@
 import { parse, type AnyNode, type Function as FunctionNode, type Pattern } from 'acorn';
 import { LockKeyError } from '../errors/index.js';
 
-/** Reads one parameter, or a part of one, from the arguments of a call. */
 export type ReadArgument = (args: readonly unknown[]) => unknown;
 
-/** `computed` marks a parameter whose value is known only when the function runs, such as a non-constant default. */
+/** `computed` marks a value that is known only when the function runs, such as a non-constant default. */
 type ParameterReader = ReadArgument | 'computed';
 export type Parameters = ReadonlyMap<string, ParameterReader>;
 
 type AnyFunction = (...args: never[]) => unknown;
-/** A parameter's position and the location of its function, for error messages. */
 type ParameterLocation = readonly [index: number, callSite: string];
 
-/** Maps each wrapper installed by this package's decorators to the original method. */
+/** The original method of each of this package's wrappers. */
 const wrapped = new WeakMap<AnyFunction, AnyFunction>();
 
-/** Records that `wrapper` replaces `method`, so that later decorators can still read the original parameter names. */
+/** Lets later decorators read the parameter names of `method` through `wrapper`. */
 export function keepParameters(wrapper: AnyFunction, method: AnyFunction): void {
   wrapped.set(wrapper, wrapped.get(method) ?? method);
 }
 
-/** Parses the parameter names from a function's source. The result is empty if the source cannot be parsed. */
+/** Parses the parameter names from a function's source, if that is possible. */
 export function parametersOf(method: AnyFunction, callSite: string): Parameters {
   const { params = [] } = parseFunction(method) ?? {};
   return new Map(params.flatMap((pattern, index) => namesIn(pattern, (args) => args[index], [index, callSite])));
 }
 
 /**
- * Returns the names that each position declares, and whether those are all of the function's parameters. A wrapper
- * takes a rest parameter or reads `arguments`, and a Proxy has no source.
+ * Returns the names at each position, and whether those are all. A wrapper takes a rest parameter or reads `arguments`,
+ * and a Proxy has no source.
  */
 export function declaredParameters(method: AnyFunction): { readonly names: string[][]; readonly isComplete: boolean } {
   const parsed = parseFunction(method);
@@ -40,10 +38,7 @@ export function declaredParameters(method: AnyFunction): { readonly names: strin
   };
 }
 
-/**
- * Returns the position and path of each value that the parameters name: `user` is `0` and `id` is `1.body.id` for
- * `(user, { body: { id } })`. A minifier does not change them.
- */
+/** Returns the path of each name, which survives minifying: `id` is `1.body.id` in `(user, { body: { id } })`. */
 export function parameterPaths(method: AnyFunction): ReadonlyMap<string, string> {
   const { params = [] } = parseFunction(method) ?? {};
   return new Map(params.flatMap((pattern, index) => pathsIn(pattern, String(index))));
@@ -66,7 +61,6 @@ function pathsIn(node: Pattern | null, path: string): (readonly [name: string, p
   }
 }
 
-/** Whether the body of a function mentions its own `arguments`. */
 function readsArguments(node: AnyNode): boolean {
   if (node.type === 'Identifier') return node.name === 'arguments';
   if (node.type === 'FunctionExpression' || node.type === 'FunctionDeclaration') return false;
@@ -153,7 +147,6 @@ function itemAt(position: number, items: Iterable<unknown>): unknown {
   return undefined;
 }
 
-/** @throws LockKeyError for an iterator, because reading the key would consume items that the method needs */
 function iterable(value: unknown, [index, callSite]: ParameterLocation): Iterable<unknown> {
   const found = value as Iterable<unknown> | null | undefined;
   if (typeof found?.[Symbol.iterator] !== 'function') return [];
@@ -179,7 +172,6 @@ function withDefault(read: ParameterReader, fallback: AnyNode): ParameterReader 
   };
 }
 
-/** Returns the value of a constant expression, or `undefined` if the expression is not constant. */
 function constantOf(node: AnyNode): { readonly value: unknown } | undefined {
   // Coverage instrumentation turns a default into `(counter++, default)`.
   if (node.type === 'SequenceExpression') return constantOf(node.expressions.at(-1) as AnyNode);

@@ -19,11 +19,7 @@ interface Template {
 
 const PLACEHOLDER = /<([\p{ID_Start}$_\d][\p{ID_Continue}$]*(?:\.[\p{ID_Continue}$-]+)*)>/u;
 
-/**
- * Parses a key template such as `order:<orderId>:<dto.items.0.id>`.
- *
- * @throws LockKeyError if the template is malformed
- */
+/** Parses a key template such as `order:<orderId>:<dto.items.0.id>`. */
 export function parseTemplate(template: string, callSite: string): Template {
   if (template === '')
     throw new LockKeyError(`${callSite}: the key is empty. Name what must be exclusive, as in 'order:<orderId>'.`);
@@ -54,14 +50,10 @@ export function parseTemplate(template: string, callSite: string): Template {
 /** Matches the placeholders that read an argument or the request. */
 const CALL_PLACEHOLDERS = /<(?!this\.)[^<>]+>/g;
 
-/**
- * The name of a job or of an idempotent operation. `<this.…>` placeholders give each instance of a class a name of its
- * own.
- */
+/** The name of a job or an idempotent operation. With `<this.…>`, each instance of a class has its own. */
 export class NameTemplate {
   readonly #build: (instance: unknown) => string;
 
-  /** @throws LockKeyError if the template is malformed */
   constructor(
     readonly text: string,
     callSite: string,
@@ -75,24 +67,20 @@ export class NameTemplate {
     this.#build = keyBuilder(start, parts, callSite, 'the name');
   }
 
-  /** Whether a template has a placeholder that a name cannot have, because its value differs between calls. */
+  /** Whether a template has a placeholder whose value differs between calls. */
   static dependsOnCall(text: string): boolean {
     return text.search(CALL_PLACEHOLDERS) !== -1;
   }
 
-  /** Replaces each such placeholder with `*`. */
   static withoutCall(text: string): string {
     return text.replace(CALL_PLACEHOLDERS, '*');
   }
 
-  /** @throws LockKeyError if a placeholder has no valid value, or the name is too long for a key */
   resolve(instance: unknown): string {
     return this.#build(instance);
   }
 
-  /**
-   * Like {@link resolve}, but returns `undefined` if a value is not available. A getter may throw outside a request.
-   */
+  /** Returns `undefined` if a value is not available. A getter may throw outside a request. */
   tryResolve(instance: unknown): string | undefined {
     try {
       return this.resolve(instance);

@@ -14,7 +14,7 @@ const FINAL_DIGITS = /(?<![\dA-Za-z%-])[\dA-F-]+$/;
 /** Control and zero-width characters, whitespace other than a space, and each space that follows another. */
 const INVISIBLE = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|(?<= ) /gu;
 
-/** Returns a key in a form that can be typed as it is seen: unchanged if possible, otherwise as a JSON string. */
+/** Returns a key in a form that can be typed as it is seen: unchanged, or as a JSON string. */
 export function typeable(key: string): string {
   if (key.search(INVISIBLE) < 0 && !/^[ "]| $/.test(key)) return key;
   return JSON.stringify(key).replace(INVISIBLE, unicodeEscape);
@@ -28,14 +28,10 @@ export function unescaped(typed: string): string {
 
 export const isPattern = (typed: string): boolean => PATTERN.test(typed);
 
-/** Removes a wildcard from the end of a prefix. Keys that really contain it start with the result too. */
+/** Removes a final wildcard from a prefix. Keys that really contain it still match. */
 export const withoutWildcard = (typed: string): string => typed.replace(FINAL_WILDCARD, '');
 
-/**
- * Removes what a store puts around a key, as the server's own tools show it.
- *
- * @param description that of the store, which names its prefix
- */
+/** Removes what a store puts around a key. The store's `description` names its prefix. */
 export function withoutNamespace(typed: string, description = ''): string {
   const key = REDIS_NAME.exec(typed)?.[1];
   if (key !== undefined) return key;
@@ -45,7 +41,7 @@ export function withoutNamespace(typed: string, description = ''): string {
   return /\W$/.test(prefix) || rest.startsWith(':') ? rest.replace(/^::?/, '') : typed;
 }
 
-/** Returns the first result of a search that has found something, trying the text as it was typed first. */
+/** Searches for the text as it was typed, and then for its variants, until something is found. */
 export async function searchAsTyped<Result>(
   typed: string,
   description: string | undefined,
