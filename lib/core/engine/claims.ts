@@ -13,11 +13,10 @@ export interface ClaimRequest {
   readonly key: string;
   readonly marks: Partial<ClaimMarks>;
   readonly template: string | undefined;
-  /** How long the store keeps the claim, in ms. */
+  /** In ms. */
   readonly ttl: number;
-  /** Whether it is too late to retry. */
   readonly isOverdue: () => boolean;
-  /** Whether a shutdown has stopped waiting for the claim. The job would then run after its providers are destroyed. */
+  /** Whether a shutdown has stopped waiting, so that the job would run after its providers are destroyed. */
   readonly isInterrupted: () => boolean;
 }
 
@@ -25,11 +24,10 @@ export type ClaimResult =
   { readonly won: true } | { readonly won: false; readonly holder: string | undefined; readonly marks: ClaimMarks };
 
 /**
- * Decides which process was the first to request a key. Unlike a lock, a claim is neither renewed nor released at
- * shutdown.
+ * Decides which process was the first to request a key. A claim is neither renewed nor released at shutdown.
  *
- * Processes that lose do not retry. A request with an unknown outcome is therefore repeated with the same owner token,
- * because withdrawing it could leave no winner.
+ * Losers do not retry, so withdrawing a request with an unknown outcome could leave no winner. It is repeated with the
+ * same owner token instead.
  */
 export class Claims {
   readonly #expiries = new Set<Timer>();
@@ -37,10 +35,6 @@ export class Claims {
 
   constructor(private readonly context: EngineContext) {}
 
-  /**
-   * @throws LockUnavailableError if the store fails until the claim is overdue; LockShutdownError if a shutdown ends it
-   *   first
-   */
   async claim(
     backend: Backend,
     { key, marks, template, ttl, isOverdue, isInterrupted }: ClaimRequest,
@@ -79,9 +73,9 @@ export class Claims {
   }
 
   /**
-   * Changes the marks of a claim, if it exists and the store can transfer it. Its winner no longer releases it then.
+   * Changes the marks of a claim, if the store can transfer it. Its winner then no longer releases it.
    *
-   * @param ttl the least time for which it lasts from now on, in ms. Only the end of an extension shortens it
+   * @param ttl its minimum remaining time, in ms. Only the end of an extension shortens it
    */
   async mark({ store }: Backend, key: string, change: Partial<ClaimMarks>, ttl: number): Promise<void> {
     for (let refused: string | undefined; ;) {
@@ -110,8 +104,7 @@ export class Claims {
       this.#expireAfter(request.ttl, backend, result.hold);
       return { won: true };
     }
-    // A refusal alone does not prove that there is a winner: the competitor may have withdrawn, for example after
-    // missing a quorum.
+    // A refusal does not prove that there is a winner: the competitor may have missed a quorum, and withdrawn.
     const winner = result.holder?.owner === undefined ? await checkedInspect(store, request.key) : result.holder;
     if (winner === undefined || winner.owner === request.owner) {
       throw new Error('it refused a key that no other owner holds');
@@ -120,10 +113,7 @@ export class Claims {
     return { won: false, holder: winner.label, marks: marksOf(winner.owner) };
   }
 
-  /**
-   * Releases a claim when its ttl has elapsed. A session store would keep the key indefinitely, and a lease store may
-   * keep local state for it.
-   */
+  /** A session store would keep the claim indefinitely, and a lease store may keep local state for it. */
   #expireAfter(ttl: number, backend: Backend, hold: StoreHold): void {
     const timer = this.context.clock.after(ttl, () => {
       this.#expiries.delete(timer);

@@ -35,24 +35,17 @@ export class EngineShutdown {
     if (this.#isClosed) throw new LockShutdownError(key);
   }
 
-  /** Tells leaders and candidates to stop. Idempotent. */
+  /** Tells leaders and candidates to stop. */
   announce(): void {
     this.#announcement.abort(new LockShutdownError());
   }
 
-  /**
-   * Announces the shutdown, and limits every wait and hold to `timeout` ms from now on. Later calls return the same
-   * period.
-   */
   begin(timeout: number): GracePeriod {
     this.announce();
     return (this.#gracePeriod ??= new GracePeriod(timeout, () => this.#activities()));
   }
 
-  /**
-   * Serves calls for up to `timeout` ms, until none is left. Then refuses calls, revokes the remaining locks, and
-   * closes the stores.
-   */
+  /** Serves calls for up to `timeout` ms. Then revokes the remaining locks, and closes the stores. */
   close(timeout: number): Promise<void> {
     return keepAliveUntil(this.#close(timeout));
   }
@@ -79,7 +72,6 @@ export class EngineShutdown {
     return [...this.tasks.running, ...this.#allHolds(), ...waiters, ...this.context.releasing];
   }
 
-  /** Returns the holds that are neither released nor lost. */
   #allHolds(): Hold[] {
     return this.queues.all().flatMap((queue) => queue.holds);
   }

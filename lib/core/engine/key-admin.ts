@@ -6,7 +6,6 @@ import type { Backend } from './backend/backend.js';
 import { checkedInspect, checkBoolean } from './backend/reply-validation.js';
 import type { KeyQueues } from './waiting/key-queues.js';
 
-/** A number of waiting calls. Unless it is exact, more may wait. */
 export interface WaitingCalls {
   readonly calls: number;
   readonly isExact: boolean;
@@ -16,17 +15,10 @@ export interface WaitingCalls {
 export class KeyAdmin {
   constructor(private readonly queues: KeyQueues) {}
 
-  /** @throws LockUnavailableError if the store fails */
   inspect(backend: Backend, key: string): Promise<StoreInspection | undefined> {
     return callStore(backend, 'inspect', key, () => checkedInspect(backend.store, canonicalKey(key)));
   }
 
-  /**
-   * Lists the keys that are currently held.
-   *
-   * @throws LockOptionsError if the store cannot list its keys
-   * @throws LockUnavailableError if the store fails
-   */
   async list(backend: Backend, request: ListRequest): Promise<readonly ListedKey[]> {
     const { name, store } = backend;
     const list = store.list?.bind(store);
@@ -41,12 +33,6 @@ export class KeyAdmin {
     );
   }
 
-  /**
-   * Evicts holders of a key, and returns whether the store had any of them.
-   *
-   * @param owners the holders to evict. Default: all
-   * @throws LockUnavailableError if the store fails
-   */
   forceRelease(backend: Backend, spelled: string, owners?: readonly string[]): Promise<boolean> {
     const { store } = backend;
     const key = canonicalKey(spelled);
@@ -63,14 +49,13 @@ export class KeyAdmin {
     });
   }
 
-  /** Returns the number of callers in this process that wait for the key. */
   localWaiters(backend: Backend, key: string): number {
     return this.queues.get(backend, key)?.waiterCount ?? 0;
   }
 
   /**
-   * Returns the number of calls in all processes that are known to wait for a key. A request in the store stands for
-   * one call or more, and calls that wait behind a holder in their own process have none.
+   * Counts the waiting calls of all processes, as a lower bound. A request in the store stands for one call or more,
+   * and calls behind a holder in their own process have none.
    */
   waitingCalls(backend: Backend, found: ListedKey): WaitingCalls {
     const queue = this.queues.get(backend, found.key);

@@ -50,12 +50,7 @@ export class ManualLocks {
     return handle;
   }
 
-  /**
-   * Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only the one that gets the
-   * first key continues.
-   *
-   * @param owners the owner token of each key of the call
-   */
+  /** Takes over a detached lock. Keys are transferred in order, so of two concurrent calls only one continues. */
   async resume(call: LockCall, owners: readonly string[]): Promise<Lock> {
     const { backend, keys, options } = call;
     const caller = new Caller(this.context, 'manual');

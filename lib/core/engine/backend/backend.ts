@@ -24,12 +24,11 @@ export class Backend extends NamedStore<LockStore> {
     super(name, store, (warning) => events.emit('storeWarning', { store: name, warning }));
   }
 
-  /** Returns the lease time of a lock, in ms. */
   ttlOf({ ttl }: Pick<ResolvedLockOptions, 'ttl'>): number {
     return ttl ?? this.store.defaultTtl ?? DEFAULT_TTL_MS;
   }
 
-  /** Remembers a release that no call awaits, so that this process's next call for the key is not refused for it. */
+  /** Remembers a release that no call awaits, so that the next local call is not refused because of it. */
   noteBackgroundRelease(key: string, release: Promise<unknown>): void {
     const releases = this.backgroundReleases;
     const earlier = releases.get(key);
@@ -39,12 +38,11 @@ export class Backend extends NamedStore<LockStore> {
     releases.set(key, all);
   }
 
-  /** Formats a store failure for an error message. */
   failure(cause: unknown = 'it did not confirm the request'): string {
     return `the store "${this.name}" (${this.store.name}) failed: ${detailOf(cause)}`;
   }
 
-  /** Reports the failure of a wait without a deadline, such as a candidate's, which no error would ever reveal. */
+  /** Reports the failures of a wait without a deadline, which no error would ever reveal. */
   warnOfRetries(key: string, cause: unknown): void {
     this.#warn('retries', () => `requests for "${key}" keep failing, and are retried: ${detailOf(cause)}`);
   }
@@ -60,11 +58,6 @@ const OR_FENCING =
   " Or let the resource check the lock's fencing token (nestjs-distributed-lock/fencing), and set " +
   "guarantee: 'efficiency' here or, for a job or @LeaderElection(), in the module.";
 
-/**
- * Checks that a store supports the requested mode, `minHold` and guarantee.
- *
- * @throws LockOptionsError with the reasons and the alternatives if it does not
- */
 export function requireSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
   { guarantee, mode, minHold }: Pick<ResolvedLockOptions, 'guarantee' | 'mode' | 'minHold'>,

@@ -5,9 +5,8 @@ import type { LockEventHub } from '../reporting/lock-events.js';
 import { Backend } from './backend.js';
 
 export interface StoreSource {
-  /** At least one store, by name. */
   readonly stores: ReadonlyMap<string, LockStore>;
-  /** Creates the store for any other name, on its first use. Default: such a name is an error. */
+  /** Creates the store for any other name, on its first use. */
   readonly createStore?: (() => LockStore) | undefined;
 }
 
@@ -25,7 +24,6 @@ export class Backends {
     for (const [name, store] of stores) this.#add(name, store);
   }
 
-  /** @throws LockOptionsError if no store has that name */
   get(name: string, callSite: string): Backend {
     const backend = this.#byName.get(name);
     if (backend !== undefined) return backend;

@@ -10,7 +10,7 @@ export interface ClaimMarks {
   readonly isDurable: boolean;
   /** The winner does not serve requests, and no instance that does has asked for the tick. */
   readonly isStandby: boolean;
-  /** The claim lasts for as long as its tick could be caught up on, or waits for an earlier one. */
+  /** The claim lasts while its tick can be caught up on, or waits for an earlier one. */
   readonly isExtended: boolean;
 }
 
@@ -20,7 +20,6 @@ export function marksOf(owner = ''): ClaimMarks {
   return { isDurable: has(BITS.isDurable), isStandby: has(BITS.isStandby), isExtended: has(BITS.isExtended) };
 }
 
-/** Returns a token with some marks changed, or the same one if it has them already. */
 export function withMarks(change: Partial<ClaimMarks>, owner = ownerToken()): string {
   const bitsOf = (marks: ClaimMarks): number =>
     Object.entries(BITS).reduce((bits, [name, bit]) => (marks[name as keyof ClaimMarks] ? bits | bit : bits), 0);

@@ -5,10 +5,9 @@ import type { Clock, LockStore, StoreGuarantees, Timer } from '../../contract/in
 const RETRY_BACKOFF = { initial: 50, max: 2_000 };
 /** An outage can leave thousands of tasks. Sent at once, they would delay live requests when the store returns. */
 const MAX_IN_FLIGHT = 32;
-/** How long a shutdown waits for the clean-up. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
-/** A lock store or a record store. Its identity selects the lane. */
+/** A lock store or a record store. */
 export interface Cleanable {
   readonly store: Pick<LockStore, 'abandon'> & { readonly guarantees: Pick<StoreGuarantees, 'expiry'> };
 }
@@ -19,21 +18,17 @@ interface Task extends Queued<Task> {
   readonly owner: string;
   readonly until: number;
   retries: number;
-  /** The timer of the next attempt, or of the expiry while the task is in the backlog. */
+  /** The timer of the next attempt, or of the expiry in the backlog. */
   timer?: Timer | undefined;
 }
 
-/** The clean-up of one store. */
 interface Lane {
   inFlight: number;
   /** Served newest first: an old task is close to its expiry, and a new one may block the queue of a key. */
   readonly backlog: Fifo<Task>;
 }
 
-/**
- * Cleans up after acquisitions and releases with an unknown outcome. Retries `store.abandon()` until it succeeds, or
- * until the lease has certainly expired.
- */
+/** Retries `store.abandon()` after a request with an unknown outcome, until it succeeds or the lease has expired. */
 export class Cleaner {
   readonly #tasks = new Set<Task>();
   readonly #lanes = new Map<Cleanable, Lane>();
@@ -42,12 +37,10 @@ export class Cleaner {
   constructor(private readonly clock: Clock) {}
 
   /**
-   * Removes an owner's lease or queue entry in the background.
+   * Removes an owner's lease or queue entry in the background. On session stores, nothing expires while the process
+   * lives, so the retries have no limit.
    *
-   * @param ttl the lease time in ms. Retries stop after twice that time, except on session stores, where nothing
-   *   expires while the process lives.
-   * @param wasGranted whether the store has granted the lease. It may then keep state for it, and gets one call even
-   *   after the expiry.
+   * @param wasGranted the store may keep state for a granted lease, so it gets one call even after the expiry
    */
   abandon(backend: Cleanable, key: string, owner: string, ttl: number, wasGranted = false): void {
     if (this.#closed) return;
@@ -57,7 +50,7 @@ export class Cleaner {
     this.#submit(task, !wasGranted);
   }
 
-  /** Makes a final attempt for the remaining tasks, newest first. What a slow store leaves undone expires. */
+  /** Makes a final attempt for the remaining tasks, newest first. */
   async close(): Promise<void> {
     this.#closed = true;
     const tasks = [...this.#tasks];
@@ -92,7 +85,6 @@ export class Cleaner {
     });
   }
 
-  /** Attempts a task, and then those of the backlog. */
   async #work(lane: Lane, first: Task): Promise<void> {
     lane.inFlight += 1;
     for (let task: Task | undefined = first; task !== undefined && !this.#closed; task = lane.backlog.tail) {

@@ -2,23 +2,19 @@ import { keepAliveUntil } from '../../../utils/clock.js';
 import { StoreUse, type LockStore, type RecordStore, type RetryListener, type Reusable } from '../../contract/index.js';
 import { LockOptionsError } from '../../errors/index.js';
 
-/** Returns the kind of an open store, its server and its namespace, in the form that the log and the CLI share. */
 export function describeStore({ name, description }: Pick<LockStore, 'name' | 'description'>): string {
   return description === undefined ? name : `${name}, ${description}`;
 }
 
 export type AnyNamedStore = NamedStore<LockStore> | NamedStore<RecordStore>;
 
-/**
- * A lock store or a record store, with its name in the module. Opens the store once, and retries on the next use if
- * opening fails.
- */
+/** A lock store or a record store, with its name in the module. A failed opening is retried on the next use. */
 export class NamedStore<S extends (LockStore | RecordStore) & Reusable<S>> {
   readonly store: S;
   isOpen = false;
-  /** The last known reason why the store is not open. It can come from an attempt that is still in progress. */
+  /** Why the store is not open. It can come from an attempt that is still in progress. */
   lastOpenError: unknown;
-  /** Set by the start-up. Called with each failure that the store retries within an attempt, unless it is tentative. */
+  /** Set by the start-up, for the failures that the store retries within an attempt. */
   onFailure: ((cause: unknown) => void) | undefined;
   readonly #use: StoreUse<S>;
   #opening: Promise<void> | undefined;
@@ -33,7 +29,6 @@ export class NamedStore<S extends (LockStore | RecordStore) & Reusable<S>> {
     this.store.onWarning = warn;
   }
 
-  /** Makes one attempt, or joins the one in progress. */
   open(): Promise<void> {
     const onRetry: RetryListener = (cause, { tentative = false } = {}) => {
       // A member of a cluster can go on failing after the others have opened the store.

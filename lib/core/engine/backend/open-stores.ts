@@ -11,22 +11,17 @@ export const DEFAULT_STARTUP_TIMEOUT = 30_000;
 const RETRY_BACKOFF = { initial: 100, max: 1_000 };
 const LOG_INTERVAL_MS = 3_000;
 
-/** How a start-up waits for its stores. */
 export interface StartupWait {
-  /** For how long failures are retried, in ms. With `0`, the first one ends the start-up. */
+  /** How long failures are retried, in ms. */
   readonly timeout: number;
-  /** Receives the first failure of each store that is retried, and then one every few seconds. */
   readonly log?: ((line: string) => void) | undefined;
 }
 
 /**
- * Opens stores side by side, and retries each one whose failure is retryable. A failure that a store reports during an
- * attempt counts like one that ends the attempt. When the timeout expires, a store may still open until its next
- * failure.
+ * Opens stores concurrently, and retries them until the timeout, after which each may still open until its next
+ * failure. A failure that a store reports during an attempt counts too.
  *
- * @param closed ends the retries
- * @throws the first failure that is not retried, after which no other store is retried either. Attempts can
- *   still be in progress, until their stores are closed.
+ * @throws the first failure that is not retried. Other attempts can go on until their stores are closed.
  */
 export async function openStores(
   stores: Iterable<AnyNamedStore>,

@@ -1,11 +1,10 @@
 import { randomFillSync } from 'node:crypto';
 
 const TOKEN_BYTES = 16;
-// Random bytes are fetched in bulk, because the call to the random source dominates the cost of a token.
+// Fetched in bulk, because the call to the random source dominates the cost of a token.
 const pool = Buffer.alloc(TOKEN_BYTES * 256);
 let next = pool.length;
 
-/** Returns 128 random bits as 32 hexadecimal digits. */
 export function ownerToken(): string {
   if (next === pool.length) {
     randomFillSync(pool);

@@ -14,8 +14,7 @@ import type {
 type Unchecked<T> = { readonly [K in keyof T]?: unknown } | null | undefined;
 type Named = Pick<LockStore, 'name'>;
 
-// These functions validate a store's replies. A malformed reply throws, so that it counts as an outage and never as
-// contention or a loss.
+// Validates a store's replies. A malformed one throws, so that it counts as an outage, not contention or a loss.
 
 export function checkAcquired(
   store: LockStore,
@@ -27,7 +26,6 @@ export function checkAcquired(
   throw notUnderstood(store, 'acquire()', result);
 }
 
-/** Renews leases and returns one outcome per request, or an empty array if the store has no `renew()`. */
 export async function checkedRenew(store: LockStore, requests: readonly RenewRequest[]): Promise<RenewOutcome[]> {
   if (store.renew === undefined) return [];
   const outcomes: unknown = await store.renew(requests);
@@ -37,7 +35,6 @@ export async function checkedRenew(store: LockStore, requests: readonly RenewReq
   throw notUnderstood(store, 'renew()', outcomes);
 }
 
-/** Checks the reply to a request that tells whether it has found its lease or record, such as a release. */
 export function checkBoolean(store: Named, method: string, reply: unknown): boolean {
   if (typeof reply === 'boolean') return reply;
   throw notUnderstood(store, method, reply);
@@ -55,7 +52,7 @@ export async function checkedInspect(store: LockStore, key: string): Promise<Sto
   throw notUnderstood(store, 'inspect()', found);
 }
 
-/** Checks the reply of a record store. Only `inspect()` can find nothing, and only `acquire()` can grant. */
+/** Only `inspect()` can find nothing, and only `acquire()` can grant. */
 export function checkRecordState<R extends RecordState | undefined>(
   store: Named,
   method: 'acquire()' | 'inspect()',
@@ -77,7 +74,7 @@ function isHold(
   return hold?.key === key && hold.owner === owner && fenced && isTime(validUntil) && typeof release === 'function';
 }
 
-/** Returns whether a value is usable as a deadline. NaN is not, because it would never expire. */
+/** NaN is no deadline, because it would never expire. */
 export function isTime(value: unknown): value is number {
   return typeof value === 'number' && !Number.isNaN(value);
 }

@@ -1,7 +1,7 @@
 // Which calls still start after SIGTERM, while the process only finishes its work.
 import { AsyncContext } from '../../../utils/async-context.js';
 
-/** Set at the signal. Returns whether the running code is a part of a call that has started. */
+/** Set at the signal. Returns whether the running code is part of a call that has started. */
 let isNested: (() => boolean) | undefined;
 
 /** The number of keys that the running code holds from `acquire()`. */
@@ -14,17 +14,16 @@ const NEVER = new Promise<never>(() => undefined);
 const manualKeys = new AsyncContext<ManualKeys>();
 const admitted = new AsyncContext<{ hasEnded: boolean }>();
 
-/** From now on, only calls that are a part of running work start. */
 export function closeAdmission(includesCaller: () => boolean): void {
   isNested = () => includesCaller() || admitted.get()?.hasEnded === false;
 }
 
 /**
- * Returns a promise that never settles, if a call must not start any more. An error would use up an attempt of a
- * queue's message, whereas the end of the process has it delivered again.
+ * Returns a promise that never settles, if a call must not start. An error would use up an attempt of a queue's
+ * message, whereas the end of the process has it redelivered.
  *
- * A manual lock admits no further one. Its mark also reaches the loop of a consumer that has made the call
- * synchronously, as BullMQ does, so each message would admit the next.
+ * A manual lock admits no further one. Its mark also reaches the loop of a consumer that calls synchronously, as BullMQ
+ * does, so each message would admit the next.
  */
 export function heldBack(release: 'automatic' | 'manual' = 'automatic'): Promise<never> | undefined {
   return isNested === undefined || isNested() || (release === 'automatic' && manualKeys.get()?.count)
@@ -43,7 +42,7 @@ export function runAdmittedLikeCaller<T>(work: () => T): T {
   return isNested === undefined || heldBack() ? work() : admitted.run({ hasEnded: false }, work);
 }
 
-/** Marks the code that follows a call of `acquire()`, which has no callback. The lock counts itself in the result. */
+/** Marks the code after `acquire()`, which has no callback. The lock counts itself in the result. */
 export function markManualLock(): ManualKeys {
   const outer = manualKeys.get();
   return outer?.count ? outer : manualKeys.enter({ count: 0 });

@@ -6,23 +6,20 @@ import { systemClock, type Timer } from '../../contract/index.js';
 const POLL_INTERVAL_MS = 20;
 const REAL_POLL_INTERVAL_MS = 100;
 
-/** The time that the callers of the last calls get to send a response, or to acknowledge a message. */
+/** The time to send the last responses, or to acknowledge the last messages. */
 const REPLY_TIME_MS = 250;
 
 /** Docker and Cloud Run kill a process 10 s after SIGTERM, and the application's hooks follow the first wait. */
 export const DEFAULT_SHUTDOWN_TIMEOUT = '8s';
 
-/** A wait, a hold or other work in progress, to which the shutdown gives a limited time. */
+/** A wait, a hold or other work, to which the shutdown gives a limited time. */
 export interface Activity {
-  /** The identity of its call, which goes from waits to holds. */
+  /** The identity of its call, which its waits and holds share. */
   readonly call: object;
-  /** What it is, for the log, such as `the job "report"`. */
   readonly description: string;
-  /** Whether it is a wait, so that an interruption drops its call. */
   readonly isWaiting?: boolean;
-  /** Whether its call is a stream that may never end by itself. */
   readonly isEndless?: boolean;
-  /** Whether its caller releases the lock manually, which may be in a shutdown hook. */
+  /** Whether its caller releases the lock, possibly in a shutdown hook. */
   readonly isManual?: boolean;
   /** For a wait: the holds of its key in this process. */
   readonly holds?: readonly Activity[];
@@ -30,21 +27,17 @@ export interface Activity {
   interrupt?(): void;
 }
 
-/** One wait of the shutdown. */
 export interface ShutdownWait {
   readonly finished: Promise<void>;
-  /** Returns the activities that it is still waiting for. */
   pending(): Activity[];
   pollNow(): void;
 }
 
-/** Whether the application is still whole, or has destroyed its providers and closed its servers. */
 export type ApplicationState = 'intact' | 'destroyed';
 
 /**
- * The time from the start of a shutdown until the stores close. Servers and consumers still start work in it, so calls
- * are served as usual, but each activity is interrupted after `timeout`. That time counts from the start of the
- * shutdown or of the activity, whichever is later.
+ * The time from the start of a shutdown until the stores close. Calls are still served, but each activity is
+ * interrupted `timeout` after the start of the shutdown or its own, whichever is later.
  *
  * It uses the system clock, because an injected clock does not advance while its application closes.
  */
@@ -52,11 +45,10 @@ export class GracePeriod {
   readonly #firstSeen = new WeakMap<Activity, number>();
   readonly #interrupted = new WeakSet<Activity>();
   readonly #refused = new Set<object>();
-  /** How long {@link finishCalls} has waited so far, in ms. */
+  /** The total wait of {@link finishCalls}, in ms. */
   #waited = 0;
   #timer: Timer | undefined;
 
-  /** @param activities returns what is in progress now */
   constructor(
     private readonly timeout: number,
     private readonly activities: () => readonly Activity[],
@@ -65,7 +57,6 @@ export class GracePeriod {
     this.#watch();
   }
 
-  /** The number of waiting calls that have run out of time. */
   get refusedCalls(): number {
     return this.#refused.size;
   }
@@ -96,9 +87,9 @@ export class GracePeriod {
   }
 
   /**
-   * Waits for the calls that are queued or running now, but not for later ones: under steady load, there always are
-   * some. It leaves out what only a later step of the shutdown may end: always an endless stream, and while the
-   * application is intact, a manual lock and the calls behind either.
+   * Waits for the current calls, but not for later ones, which never stop under steady load. It skips what only a later
+   * step of the shutdown may end: endless streams, and while the application is intact, manual locks and the calls
+   * behind either.
    */
   finishCalls(application: ApplicationState): ShutdownWait {
     const [start, waited, maxWait] = [systemClock.now(), this.#waited, this.#maxWait];
@@ -125,7 +116,6 @@ export class GracePeriod {
     for (const { call, isWaiting } of this.activities()) if (isWaiting) this.#refused.add(call);
   }
 
-  /** Each wait of the shutdown takes at most `timeout`, and all of them together at most twice that. */
   get #maxWait(): number {
     return Math.min(this.timeout, 2 * this.timeout - this.#waited);
   }
@@ -134,7 +124,7 @@ export class GracePeriod {
     return this.activities().filter((activity) => this.#track(activity) > 0);
   }
 
-  /** Starts the timeout of an activity that is new. Returns the time that it has left, in ms. */
+  /** Starts the timeout of a new activity. Returns its remaining time, in ms. */
   #track(activity: Activity): number {
     const now = systemClock.now();
     const since = this.#firstSeen.getOrInsert(activity, now);
@@ -158,10 +148,7 @@ export class GracePeriod {
   }
 }
 
-/**
- * Resolves when all waits have finished. It also polls on a timer that Jest does not fake, because a test that awaits
- * `close()` does not advance its fake timers meanwhile.
- */
+/** Also polls on a timer that Jest does not fake, because a test that awaits `close()` advances no fake timers. */
 export async function untilFinished(waits: readonly ShutdownWait[]): Promise<void> {
   const timer = setInterval(() => waits.forEach((wait) => wait.pollNow()), REAL_POLL_INTERVAL_MS);
   await Promise.all(waits.map(({ finished }) => finished));

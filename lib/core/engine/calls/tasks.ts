@@ -1,18 +1,16 @@
 import { AsyncContext } from '../../../utils/async-context.js';
 import type { Activity } from './grace-period.js';
 
-/** Work that holds no lock, but that the shutdown waits for as it does for a holder. */
+/** Work that holds no lock, but that the shutdown waits for. */
 export class Tasks {
   readonly running = new Set<Activity>();
   readonly #current = new AsyncContext<Activity>();
 
-  /** Whether the caller is a part of a task that has not ended. */
   get includesCaller(): boolean {
     const task = this.#current.get();
     return task !== undefined && this.running.has(task);
   }
 
-  /** @param work receives a function that returns whether the shutdown has stopped waiting for it */
   async run<T>(description: string, work: (isInterrupted: () => boolean) => Promise<T>): Promise<T> {
     let isInterrupted = false;
     const task: Activity = { call: {}, description, interrupt: () => void (isInterrupted = true) };

@@ -15,7 +15,7 @@ interface Entry {
 }
 
 interface Link {
-  /** Cleared when the call ends, so that background work started by the callback does not retain the lock in memory. */
+  /** Cleared when the call ends, so that its background work does not keep the lock in memory. */
   entry: Entry | undefined;
   outer: Link | undefined;
 }
@@ -23,18 +23,12 @@ interface Link {
 /** Shared by all engines, because a transaction belongs to none. */
 const links = new AsyncContext<Link>('call');
 
-/** A callback's position in the call chain. */
 interface ChainScope {
-  /** Runs the callback, and all async work that it starts, under the lock. */
   run<T>(body: LockBody<T>): Promise<T>;
-  /** Removes the lock from the chain of any work that is still running. */
   end(): void;
 }
 
-/**
- * Tracks the locks that the current async call chain holds. A lost lock stays in the chain, so that its callback can
- * detect the loss.
- */
+/** Tracks the locks of the async call chain. A lost lock stays in it, so that its callback can detect the loss. */
 export class CallChain {
   open(holds: HoldSet, onLost: Entry['onLost']): ChainScope {
     const lock = new LockHandle(holds);
@@ -49,21 +43,19 @@ export class CallChain {
     };
   }
 
-  /** Returns the innermost lock, or the innermost one that includes `key`. It may be lost. */
   current(key?: string): Lock | undefined {
     // The key is not validated, and an invalid one is not held.
     const wanted = typeof key === 'string' ? canonicalKey(key) : key;
     return this.#entries().find(({ holds }) => wanted === undefined || holds.keys.includes(wanted))?.lock;
   }
 
-  /** Returns the chain's holds of a key, innermost first. They may be lost. */
+  /** Innermost first, including lost holds. */
   holdsOf(backend: Backend, key: string): Hold[] {
     return this.#entries().flatMap(({ holds }) =>
       holds.holds.filter((hold) => hold.backend === backend && hold.key === key),
     );
   }
 
-  /** Whether the chain has a lock that is not known to be lost. */
   get isLocked(): boolean {
     return this.#entries().some(({ holds }) => holds.lostError === undefined);
   }
@@ -73,7 +65,6 @@ export class CallChain {
   }
 }
 
-/** Whether the running code has a lock of any engine that is not known to be lost. */
 export const isUnderAnyLock = (): boolean => allEntries().some(({ holds }) => holds.lostError === undefined);
 
 /** Returns a loss that forbids the running code to commit. A key that an inner call has locked again is not lost. */
@@ -90,7 +81,7 @@ export function lossInCallChain(): LockLostError | undefined {
   return undefined;
 }
 
-/** Returns the locks that have not been released, innermost first. */
+/** Innermost first. */
 function allEntries(): Entry[] {
   const entries: Entry[] = [];
   for (let link = links.get(); link !== undefined; link = link.outer) {

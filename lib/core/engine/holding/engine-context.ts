@@ -11,7 +11,6 @@ import type { LockTracer } from '../reporting/lock-telemetry.js';
 /** The collaborators that all queues, holds and leases of one engine share. */
 export interface EngineContext {
   readonly clock: Clock;
-  /** The name that stores show for this process. */
   readonly label: string;
   readonly handOff: HandOffLimits;
   readonly events: LockEventHub;
@@ -19,10 +18,7 @@ export interface EngineContext {
   readonly cleaner: Cleaner;
   /** Store operations that must finish before the stores are closed. */
   readonly pending: WaitGroup;
-  /**
-   * The holds whose release is in flight. The shutdown waits for them. A `Set` would slow down garbage collection: see
-   * `KeyMap`.
-   */
+  /** The holds whose release is in flight. A `Set` would slow down garbage collection: see `KeyMap`. */
   readonly releasing: Fifo<Hold>;
   tracer: LockTracer | undefined;
 }

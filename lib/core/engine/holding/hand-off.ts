@@ -4,9 +4,9 @@ import type { Hold } from './hold.js';
 
 /** Limits on passing a lease between local callers before other processes get their turn. */
 export interface HandOffLimits {
-  /** The number of additional callers that one lease may serve. 0 disables hand-offs and groups of readers. */
+  /** How many further callers one lease may serve. 0 disables hand-offs and groups of readers. */
   readonly max: number;
-  /** The period after the store's grant during which hand-offs are allowed, in ms. */
+  /** How long after the store's grant hand-offs are allowed, in ms. */
   readonly time: number;
 }
 
@@ -21,7 +21,6 @@ export function fencingToken(fence: bigint, handOffs: number): bigint {
   return (fence << HAND_OFF_BITS) | BigInt(handOffs);
 }
 
-/** Whether the next caller can take over the lease of a released hold without a round trip. */
 export function canHandOff(hold: Hold, next: LockRequest, limits: HandOffLimits, now: number): boolean {
   const { lease, request } = hold;
   return (
@@ -35,7 +34,6 @@ export function canHandOff(hold: Hold, next: LockRequest, limits: HandOffLimits,
   );
 }
 
-/** Whether `reader` can share one lease with a waiting group of `size` readers, led by `first`. */
 export function canJoinGroup(first: LockRequest, size: number, reader: LockRequest, { max }: HandOffLimits): boolean {
   return (
     limitOf(reader) === Infinity &&
@@ -49,12 +47,11 @@ export function canJoinGroup(first: LockRequest, size: number, reader: LockReque
   );
 }
 
-/** Whether `reader` can share the lease of a hold. Like a hand-off, it may pass a writer in another process. */
+/** Like a hand-off, a reader that joins a hold may pass a writer in another process. */
 export function canJoinHold(hold: Hold, reader: LockRequest, limits: HandOffLimits, now: number): boolean {
   return canJoinGroup(hold.request, hold.lease.holderCount, reader, limits) && isFresh(hold, limits, now);
 }
 
-/** Whether a further caller can inherit the rest of a hold's lease. */
 function isFresh({ lease, request: { ttl, renew } }: Hold, { time }: HandOffLimits, now: number): boolean {
   // The rest must leave time for a renewal.
   const minRemaining = lease.isRenewable ? ttl / 2 : 1;

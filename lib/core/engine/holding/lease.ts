@@ -19,18 +19,15 @@ const RETENTION_MARGIN_MS = 500;
 
 const GONE = 'its store no longer has it';
 
-/** Returns when to renew a lease, of a lock or of a record. Two thirds of its ttl are then left for retries. */
+/** Returns when to renew a lease. Two thirds of its ttl are then left for retries. */
 export const renewalTime = (validUntil: number, ttl: number): number => validUntil - ttl * (2 / 3);
 
 export interface Renewal {
   readonly outcome: RenewOutcome;
-  /** The store's error, if the outcome is unknown. */
   readonly cause?: unknown;
 }
 
-/** A user of a lease. */
 export interface LeaseListener {
-  /** Whether a transaction keeps it. */
   readonly isKept?: boolean;
   onLost(reason: string, cause?: unknown): void;
   onRenewal?(renewal: Renewal): void;
@@ -51,13 +48,11 @@ export class Lease implements Due {
   dueAt = Infinity;
   slot = 0;
   readonly grantedAt: number;
-  /** The number of holders that it has had. */
   holderCount = 0;
-  /** The moment at which its latest holder got it. */
+  /** The `nextMoment()` at which its latest holder got it. */
   assignedAt = 0;
-  /** The time at which the `minHold` of its latest holder ends. The key stays locked until then. */
   minHoldEnd = -Infinity;
-  /** The token that its holder has from another key of its call. A hand-off would give the next one a smaller one. */
+  /** Its holder's token from another key of the call. A hand-off would give the next holder a smaller one. */
   raisedToken: bigint | undefined;
 
   #ended = false;
@@ -68,12 +63,11 @@ export class Lease implements Due {
   #isRetained = false;
   /** The time promised by `extend()` or `minHold`. */
   #promisedUntil = -Infinity;
-  /** The last well-formed `validUntil` of the store. */
   #reportedUntil = -Infinity;
   /** The earliest expiry that an unconfirmed request can cause. */
   #worstCaseExpiry = Infinity;
   #shortestUnconfirmedTtl = Infinity;
-  /** The ttl that the store has last confirmed. For an inherited lease, it can be far below that of the holder. */
+  /** For an inherited lease, it can be far below the holder's ttl. */
   #confirmedTtl: number;
   #longestTtl: number;
   #renewal: Promise<Renewal> | undefined;
@@ -93,7 +87,7 @@ export class Lease implements Due {
     storeHold.onLost = (cause) => this.lose(GONE, cause);
   }
 
-  /** Renews leases of one store in a single request. None of them may have a renewal in flight. */
+  /** Renews leases in one request. None of them may have a renewal in flight. */
   static renewAll(backend: Backend, leases: readonly Lease[]): void {
     const requests = leases.map((lease) => ({ hold: lease.storeHold, ttl: lease.#renewalTtl }));
     const sentAt = leases[0]?.context.clock.now() ?? 0;
@@ -104,7 +98,6 @@ export class Lease implements Due {
     });
   }
 
-  /** The ttl of its holders. */
   get ttl(): number {
     return this.#ttl;
   }
@@ -113,12 +106,10 @@ export class Lease implements Due {
     return this.#listeners;
   }
 
-  /** `false` where the store keeps the lock alive with a session. */
   get isRenewable(): boolean {
     return this.backend.store.renew !== undefined;
   }
 
-  /** Whether a longer lease than the holder's ttl has been requested. */
   get mayExceedTtl(): boolean {
     return this.isRenewable && this.#longestTtl > this.#ttl;
   }
@@ -130,12 +121,10 @@ export class Lease implements Due {
     return Math.min(this.#reportedUntil, this.#worstCaseExpiry);
   }
 
-  /** The error of the last renewal, or of the last keep-alive of a session store, if it has failed. */
   get renewalError(): unknown {
     return this.#renewalError ?? this.storeHold.renewalError;
   }
 
-  /** The time of the next automatic renewal; `Infinity` if none is needed or one is in flight. */
   get renewAt(): number {
     const isNeeded = this.#autoRenew || this.#worstCaseExpiry < this.#promisedUntil;
     if (!isNeeded || this.#ended || !this.isRenewable || this.#renewal !== undefined) return Infinity;
@@ -145,7 +134,7 @@ export class Lease implements Due {
     return Math.max(Math.floor(due / window) * window, this.#lastRenewalEndedAt + pause);
   }
 
-  /** Adds a holder, and watches the expiry from now on. Concurrent holders must have the same options. */
+  /** Adds a holder. Concurrent holders must have the same options. */
   assign(listener: LeaseListener, { ttl, renew }: { readonly ttl: number; readonly renew: boolean }): void {
     this.#listeners = [...this.#listeners, listener];
     this.#ttl = ttl;
@@ -162,12 +151,10 @@ export class Lease implements Due {
     this.#listeners = this.#listeners.filter((other) => other !== listener);
   }
 
-  /** Registers the next renewal or the expiry with the watchdog. */
   schedule(): void {
     if (!this.#ended) this.context.watchdog.watch(this, Math.min(this.renewAt, this.validUntil));
   }
 
-  /** Returns whether the lease is valid, and reports it as lost if it has expired. */
   check(now = this.context.clock.now()): boolean {
     if (now >= this.validUntil) this.lose('its lease has expired', this.renewalError);
     // The abort listener of one reader can ask before the others have been notified.
@@ -175,17 +162,14 @@ export class Lease implements Due {
     return !this.#ended;
   }
 
-  /**
-   * Sets the lease to `ttl` ms from now, after any renewal in flight. Without `ttl`, renews it as the watchdog does.
-   * Never rejects.
-   */
+  /** Sets the lease to `ttl` ms from now, after any renewal in flight. Never rejects. */
   renew(ttl?: number): Promise<Renewal> {
     return this.#renewInTurn(() => ttl ?? this.#renewalTtl);
   }
 
   /**
-   * Handles an inspection that has not shown the lease. A renewal decides where the store has them, because Redlock's
-   * inspection can miss a holder while a node is down. Never rejects.
+   * Handles an inspection that has not shown the lease. A renewal decides if possible, because Redlock's inspection can
+   * miss a holder while a node is down. Never rejects.
    */
   async onMissing(): Promise<void> {
     if (!this.isRenewable) {
@@ -209,10 +193,7 @@ export class Lease implements Due {
     return renewal;
   }
 
-  /**
-   * Keeps the lease for `duration` ms without a holder. It expires soon afterwards, even if this process is gone by
-   * then.
-   */
+  /** Keeps the lease for `duration` ms without a holder. It then expires, even if this process is gone. */
   retain(duration: number, listener: LeaseListener): void {
     const { clock, pending } = this.context;
     this.#isRetained = true;
@@ -231,12 +212,7 @@ export class Lease implements Due {
     this.#notifyOfLoss();
   }
 
-  /**
-   * Releases the key in the store.
-   *
-   * @returns whether the store still had the lease
-   * @throws the store's error if the outcome is unknown; the release is then retried in the background
-   */
+  /** Returns whether the store still had the lease. A failed release throws, and is retried in the background. */
   async release(): Promise<boolean> {
     this.forget();
     this.context.pending.add();
@@ -263,16 +239,12 @@ export class Lease implements Due {
     this.context.watchdog.forget(this);
   }
 
-  /**
-   * The ttl that an automatic renewal requests. It neither undoes an extension nor prolongs a retained lease by a whole
-   * ttl.
-   */
+  /** An automatic renewal neither undoes an extension nor prolongs a retained lease by a whole ttl. */
   get #renewalTtl(): number {
     const promised = Math.ceil(this.#promisedUntil - this.context.clock.now());
     return this.#isRetained ? Math.max(0, promised) + RETENTION_MARGIN_MS : Math.max(this.#ttl, promised);
   }
 
-  /** The ttl that an automatic renewal can be relied on for. */
   get #reliableTtl(): number {
     return Math.min(this.#ttl, this.#shortestUnconfirmedTtl);
   }

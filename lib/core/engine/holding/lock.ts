@@ -3,7 +3,7 @@ import type { Duration } from '../../options/duration.js';
 
 /** An acquired lock. Disposing of it with `await using` releases it. */
 export interface Lock extends AsyncDisposable {
-  /** The locked key. For a lock on several keys, all of them, sorted and joined with `, `. */
+  /** The locked key, or several keys, sorted and joined with `, `. */
   readonly key: string;
   /** The locked keys, sorted and without duplicates. Their UUIDs and ObjectIds are in lower case. */
   readonly keys: readonly string[];
@@ -12,69 +12,56 @@ export interface Lock extends AsyncDisposable {
   /** The guarantees of that store. */
   readonly guarantees: StoreGuarantees;
   /**
-   * A token that is greater than that of every earlier holder of the key, and fits a signed 64-bit column. With several
-   * keys, it is the greatest of their tokens. Record it on the resource when you read, and require it when you write:
-   * see `fencedRow()` and `fencedKey()`. A reentrant call that locks a further key can raise it, so a fenced write
-   * after such a call needs a new read.
+   * A token that is greater than that of every earlier holder of the key, and fits a signed 64-bit column. See
+   * `fencedRow()` and `fencedKey()`. With several keys, it is the greatest of theirs. A reentrant call that locks a
+   * further key can raise it, so a fenced write after such a call needs a new read.
    *
-   * @throws LockOptionsError if the store issues no fencing tokens, if it issues them per key and the lock has several
-   *   keys, or if locking is disabled
+   * @throws LockOptionsError if locking is disabled, or the store has no tokens, or none for several keys
    */
   readonly fencingToken: bigint;
   /**
-   * A signal that aborts with a `LockLostError` when the lock is lost, or with a `LockShutdownError` when it outlasts
-   * `shutdownTimeout` during a shutdown. It cannot fire while the event loop is blocked, so call {@link throwIfLost}
-   * after long synchronous work.
-   *
-   * With `abortOnDisconnect`, it also aborts when the client leaves. To recognize a lost lock, test
-   * `isLockError(signal.reason, 'LOCK_LOST')`.
+   * A signal that aborts with `LockLostError` when the lock is lost, with `LockShutdownError` after `shutdownTimeout`,
+   * and under `abortOnDisconnect` when the client leaves. It cannot fire while the event loop is blocked, so call
+   * {@link throwIfLost} after long synchronous work.
    */
   readonly signal: AbortSignal;
-  /** Whether the lock is still held. It reads the clock, so it is accurate even after the event loop was blocked. */
+  /** Whether the lock is still held. It is accurate even after the event loop was blocked. */
   readonly held: boolean;
   /**
-   * Returns the number of milliseconds for which the lock is guaranteed without a further renewal: 0 if it is no longer
-   * held, and `Infinity` if locking is disabled.
+   * Returns the time in ms for which the lock is valid without a renewal: 0 if it is no longer held, and `Infinity` if
+   * locking is disabled.
    */
   remaining(): number;
   /**
-   * Checks that the lock is still held, without a request to the store. It reads the monotonic clock, which on most
-   * systems does not count the time for which the machine was suspended.
-   *
-   * @throws LockLostError if the lock was lost or released
+   * Throws `LockLostError` if the lock was lost or released. It reads only the monotonic clock, which on most systems
+   * stops while the machine is suspended.
    */
   throwIfLost(): void;
   /**
-   * Extends the lease once, so that it lasts at least `duration` from now. Automatic renewal continues as before. A
-   * lock that is bound to a session already lasts as long as that does, so only a limit set by `renew: false` is
-   * extended.
+   * Extends the lease once, to at least `duration` from now (default: its `ttl`). On a session store, it only extends
+   * the limit of `renew: false`.
    *
-   * @param duration milliseconds, or a string such as `'30s'`. Default: the lock's `ttl`.
-   * @returns the new value of {@link remaining}. It is less than `duration` if `maxHold` ends sooner, or if an
-   *   unconfirmed request for a shorter lease may still reach the store. In the second case, the lease is renewed in
-   *   the background for `duration`.
+   * @returns the new {@link remaining}. It is less than `duration` if `maxHold` ends sooner, or if an unconfirmed
+   * shorter renewal may still arrive, in which case the lease is renewed in the background for `duration`.
    * @throws LockLostError if the lock is no longer held
    * @throws LockUnavailableError if the store does not reply. The lock is still held for {@link remaining}.
    */
   extend(duration?: Duration): Promise<number>;
   /**
-   * Releases the lock. Never rejects, and repeated calls return the same result. A key that reentrant calls share stays
-   * locked until the last of them releases it, and one that was acquired in a transaction until that has ended.
+   * Releases the lock. Idempotent, and never rejects. The key stays locked while a reentrant call or a transaction
+   * still has it.
    *
-   * @returns `true` if the lock was held until now; `false` if it was already lost, or if the store did not reply, in
-   *   which case the release is retried in the background
+   * @returns `false` if the lock was already lost, or if the store did not reply, in which case the release is retried
+   * in the background
    */
   release(): Promise<boolean>;
   /**
-   * Gives up the lock without freeing its keys, so that another process or request can continue with
-   * `locks.resume(handle)`. From then on the lock is not renewed, and neither `release()`, the end of the callback nor
-   * a shutdown frees it.
+   * Gives up the lock without freeing its keys, and returns a URL-safe handle with which `locks.resume()` can take it
+   * over once. The lock is no longer renewed, and neither `release()` nor a shutdown frees it.
    *
-   * @param ttl how long the keys stay taken unless they are resumed. Default: the lock's `ttl`, or {@link remaining} if
-   *   that is longer
-   * @returns an opaque, URL-safe handle that can be resumed once
-   * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a store whose locks end with
-   *   a session. The lock is still held
+   * @param ttl how long the keys stay taken. Default: the lock's `ttl`, or {@link remaining} if that is longer
+   * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a session store. The lock is
+   * still held
    * @throws LockLostError if the lock is no longer held
    * @throws LockUnavailableError if the store does not reply. The lock is released in the background
    * @experimental It can change in any release.
@@ -89,22 +76,18 @@ export interface LockJson {
   readonly keys: readonly string[];
   readonly store: string;
   readonly held: boolean;
-  /** The fencing token as a decimal string, because JSON has no bigint. `undefined` if the lock has none. */
+  /** The fencing token, if any, as a decimal string, because JSON has no bigint. */
   readonly fencingToken: string | undefined;
 }
 
 /** A callback that runs under a lock. */
 export type LockBody<T> = (lock: Lock) => T | Promise<T>;
 
-/** The internal object that a `LockHandle` delegates to. */
 export type HeldLock = Omit<Lock, 'held' | 'toJSON' | typeof Symbol.asyncDispose> & { checkHeld(): boolean };
 
 const INSPECT = Symbol.for('nodejs.util.inspect.custom');
 
-/**
- * The {@link Lock} that application code receives. It hides the engine and the store's client, whose credentials must
- * not reach a log.
- */
+/** The application's view of a lock. It hides the store's client, whose credentials must not reach a log. */
 export class LockHandle implements Lock {
   readonly key: string;
   readonly keys: readonly string[];
@@ -167,7 +150,6 @@ export class LockHandle implements Lock {
   }
 }
 
-/** Returns a lock's fencing token, or `undefined` if it has none. */
 export function tokenOf(lock: Lock): bigint | undefined {
   try {
     return lock.fencingToken;

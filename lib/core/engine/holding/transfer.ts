@@ -7,7 +7,6 @@ import type { Backend } from '../backend/backend.js';
 import { checkedTransfer } from '../backend/reply-validation.js';
 import type { EngineContext } from './engine-context.js';
 
-/** A lock that no process holds: its store, its keys, and the secrets that resume them. */
 interface DetachedLock {
   readonly store: string;
   /** Sorted. */
@@ -19,19 +18,17 @@ interface DetachedLock {
 const SECRET = /^[0-9a-f]{32}$/;
 
 /**
- * Returns the owner token under which the store keeps a detached key. It is a hash, because owner tokens can be read
- * from the store: a handle built from one would take the lock from a running holder.
+ * Returns the owner token of a detached key. It is a hash, because owner tokens can be read from the store: a handle
+ * built from one would take the lock from a running holder.
  */
 export function detachedOwner(secret: string): string {
   return hash('sha256', secret).slice(0, 32);
 }
 
-/** Serializes a detached lock as a string that is safe in URLs and headers. */
 export function encodeHandle({ store, keys, secrets }: DetachedLock): string {
   return Buffer.from(JSON.stringify([store, keys, secrets])).toString('base64url');
 }
 
-/** @throws LockOptionsError unless `handle` is a result of {@link encodeHandle} */
 export function decodeHandle(handle: unknown, callSite: string): DetachedLock {
   const [store, keys, secrets] = parseArray(handle);
   const isValid =
@@ -47,7 +44,6 @@ export function decodeHandle(handle: unknown, callSite: string): DetachedLock {
   throw new LockOptionsError(`${callSite}: the handle is ${given}, but must be the string from await lock.detach().`);
 }
 
-/** @throws LockOptionsError if the store cannot keep a lock without its holder */
 export function requireTransfer({ name, store }: Backend, callSite: string): void {
   if (store.transfer !== undefined) return;
   const { expiry } = store.guarantees;
@@ -60,10 +56,7 @@ export function requireTransfer({ name, store }: Backend, callSite: string): voi
 
 /**
  * Moves a key to a new owner token. Both `detach()` and `resume()` do so: a handle can then be used only once, and no
- * request of the previous holder that is still in flight can affect the lock.
- *
- * @throws LockLostError if `from` does not hold the key
- * @throws LockUnavailableError if the outcome is unknown
+ * late request of the previous holder can affect the lock.
  */
 export async function transfer(
   { label, cleaner }: EngineContext,

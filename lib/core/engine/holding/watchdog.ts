@@ -2,7 +2,7 @@ import { DueQueue } from '../../../utils/due-queue.js';
 import type { Clock } from '../../contract/index.js';
 import { Lease } from './lease.js';
 
-/** The batch size per event-loop turn, so that thousands of due leases do not block the event loop. */
+/** Keeps thousands of due leases from blocking the event loop. */
 const MAX_LEASES_PER_TURN = 1_000;
 
 /** Watches all leases with one timer: reports those that have expired, and renews the others in batches. */
@@ -32,8 +32,7 @@ export class Watchdog {
       else due.push(lease);
     }
     for (const [backend, all] of Map.groupBy(due, ({ backend }) => backend)) {
-      // A batch ends with its slowest renewal. A shared or permit key can contend with its other holders, so it gets a
-      // batch of its own.
+      // A batch ends with its slowest renewal, so a key that can contend with other holders gets its own.
       const batches = Map.groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
       for (const batch of batches.values()) Lease.renewAll(backend, batch);
     }

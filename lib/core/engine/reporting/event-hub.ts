@@ -1,7 +1,6 @@
 import { show } from '../../../utils/show.js';
 import { LockOptionsError } from '../../errors/index.js';
 
-/** A `node:diagnostics_channel` channel, on which an event is published in addition to its listeners. */
 interface EventChannel {
   readonly hasSubscribers: boolean;
   publish(event: unknown): void;
@@ -9,11 +8,7 @@ interface EventChannel {
 
 type NameOf<Events> = keyof Events & string;
 
-/**
- * A typed event emitter. Listener errors go to `onError`, and cannot affect a call.
- *
- * @typeParam Events the payload of each event, by name
- */
+/** A typed event emitter. Listener errors go to `onError`, and cannot affect a call. */
 export class EventHub<Events> {
   readonly #listeners = new Map<string, Set<(event: never) => unknown>>();
   readonly channels = new Map<string, EventChannel>();
@@ -22,11 +17,6 @@ export class EventHub<Events> {
 
   constructor(readonly names: readonly NameOf<Events>[]) {}
 
-  /**
-   * Subscribes to an event, and returns a function that unsubscribes.
-   *
-   * @throws LockOptionsError if the event is unknown, or the listener is not a function
-   */
   on<E extends NameOf<Events>>(event: E, listener: (event: Events[E]) => void): () => void {
     if (!this.names.includes(event))
       throw new LockOptionsError(`on(): there is no event ${show(event)}. Valid events: ${this.names.join(', ')}.`);
@@ -36,7 +26,7 @@ export class EventHub<Events> {
     return () => listeners.delete(listener);
   }
 
-  /** Returns whether an event has subscribers, so that frequent events need not be built when it has none. */
+  /** Whether an event has subscribers, so that it need not be built otherwise. */
   has(event: NameOf<Events>): boolean {
     return (this.#listeners.get(event)?.size ?? 0) > 0 || this.channels.get(event)?.hasSubscribers === true;
   }
@@ -47,7 +37,6 @@ export class EventHub<Events> {
     if (listeners === undefined) return;
     // A copy, because a listener that subscribes again would otherwise receive this event without end.
     for (const listener of [...listeners]) {
-      // An earlier listener may have unsubscribed it.
       if (!listeners.has(listener)) continue;
       try {
         // An async listener fails by rejecting, which the catch block does not see.

@@ -1,5 +1,5 @@
 /**
- * The fields of every idempotency event. None has the result or the fingerprint of its call.
+ * The fields of every idempotency event.
  *
  * @experimental It can change in any release.
  */
@@ -9,22 +9,18 @@ export interface IdempotencyEventSubject {
   /** The name of the record store in the module. */
   readonly store: string;
   /**
-   * The operation as it is declared, such as `refund:*` or its `name`, or the route of a `header()` key, such as
-   * `POST /orders`; `undefined` for `run()`. Its placeholders are not resolved, so it is safe as a metric label, unlike
-   * the key.
+   * The declared operation, such as `refund:*`, or the route of a `header()` key; `undefined` for `run()`. Unlike the
+   * key, it is safe as a metric label.
    */
   readonly operation: string | undefined;
 }
 
 /**
- * The payload of each idempotency event, by name. All but `possibleDuplicate` are outcomes, of which a call that has a
- * key reports exactly one. Each attempt of an interceptor's `retry()` counts as a call.
+ * The payload of each idempotency event, by name. A call with a key and valid options reports exactly one outcome,
+ * which is any event but `possibleDuplicate`. Each attempt of `retry()` counts as a call. `onceInTransaction()` emits
+ * nothing.
  *
- * A call emits nothing if it fails before its key is known, or has invalid options. Neither does a request without its
- * optional header, nor `onceInTransaction()`. A call whose client has timed out or disconnected can still report
- * `replayed` or `conflict`.
- *
- * Each event is also published on a channel of `node:diagnostics_channel`, whose name is in kebab case, such as
+ * Each event is also published on a diagnostics channel, such as
  * `nestjs-distributed-lock:idempotency:possible-duplicate`.
  *
  * @experimental It can change in any release.
@@ -45,19 +41,18 @@ export interface IdempotencyEvents {
   /** The call's `signal`, the end of its request, a shutdown, or a lock or job decorator kept it from running. */
   cancelled: IdempotencyEventSubject;
   /**
-   * The operation may run twice for this key. A call reports that at most once, in addition to its outcome, as soon as
-   * its process learns of the cause. Only `takeover` means that a repeat has arrived.
-   *
-   * A process reports nothing if it crashes, or is killed while a route's client is still connected. The repeat then
-   * reports `takeover` if the store still has the expired lease. SQL stores and MongoDB keep it for at least ten
-   * minutes.
+   * The operation may run twice for this key. Emitted at most once per call, and not by a process that crashes. The
+   * repeat then reports `takeover` if the store still has the expired lease: SQL stores and MongoDB keep it for at
+   * least ten minutes, but Redis does not.
    */
   possibleDuplicate: IdempotencyEventSubject & {
     /**
-     * `leaseLost`: the lease expired or was deleted, the store has confirmed no renewal for `lockTtl`, or the
-     * application closed during the call. `maxHold`: that limit has freed the key. `notRecorded`: the record could not
-     * be stored. `takeover`: the call has replaced the expired lease of a run that never ended, as after a crash. Redis
-     * cannot report that.
+     * The cause. Only `takeover` means that a repeat has arrived.
+     *
+     * - `leaseLost`: the lease expired, was deleted or could not be renewed, or the application closed.
+     * - `maxHold`: that limit has freed the key.
+     * - `notRecorded`: the record could not be stored.
+     * - `takeover`: the call has replaced the expired lease of a run that never ended.
      */
     readonly reason: 'leaseLost' | 'maxHold' | 'notRecorded' | 'takeover';
   };

@@ -7,8 +7,7 @@ export interface LockTelemetry {
   /** The name of the integration. It keeps the published type from matching any object. */
   readonly integration: 'opentelemetry';
   /**
-   * Subscribes to the module's locks. Called once, before the stores are opened. An error from this method fails the
-   * start-up; errors from its listeners and its tracer are only logged.
+   * Subscribes to the module's locks, before the stores are opened. An error fails the start-up.
    *
    * @internal
    */
@@ -26,79 +25,46 @@ export interface IdempotencyTelemetrySource {
   readonly events: EventHub<IdempotencyEvents>;
 }
 
-/** The events and tracing hooks that a {@link LockTelemetry} can use. */
 export interface LockTelemetrySource {
   readonly stores: readonly StoreName[];
-  /** Subscribes to a lock event, and returns a function that unsubscribes. */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void;
-  /** Installs a tracer for all subsequent calls. */
   trace(tracer: LockTracer): void;
 }
 
-/** The identity of one of the module's stores. */
 export interface StoreName {
-  /** The name of the store in the module, such as `default`. */
   readonly name: string;
   /** The kind of store, such as `redis` or `postgres`. */
   readonly backend: string;
 }
 
-/**
- * The attributes of a lock that a trace may record. The key is omitted, because it may be sensitive and has unbounded
- * cardinality.
- */
+/** What a trace may record of a lock. The key may be sensitive, and has unbounded cardinality. */
 export interface TracedLock {
-  /** The name of the store in the module. */
   readonly store: string;
-  /** The template that the key was built from, such as `order:<orderId>`. */
   readonly template: string | undefined;
 }
 
-/**
- * Traces individual calls from the start of the wait to the release. {@link wait} and {@link HoldTrace.run} are called
- * in the caller's async context, so spans can have the right parent.
- */
+/** Traces calls. {@link wait} and {@link HoldTrace.run} run in the caller's async context, for the parent span. */
 export interface LockTracer {
-  /**
-   * Called when a call starts to wait for a key. When the wait ends, exactly one method of the returned trace is
-   * called, once.
-   */
   wait(lock: TracedLock): WaitTrace;
 }
 
-/** The trace of one call's wait for a key. */
+/** The trace of one wait. Exactly one of its methods is called, once. */
 export interface WaitTrace {
-  /**
-   * Called when the lock is acquired.
-   *
-   * @param handedOff whether it was passed on by another holder in this process
-   */
   granted(handedOff: boolean): HoldTrace;
-  /**
-   * Called when the wait fails, or is withdrawn because its call must first wait for an earlier key.
-   *
-   * @param reason the error that the call fails with. Its message may contain the key.
-   */
+  /** Also called for a withdrawn wait. The message of `reason` may contain the key. */
   refused(reason: unknown): void;
 }
 
-/** The trace of one lock, from acquisition to release or loss. */
 export interface HoldTrace {
-  /** Wraps the callback that runs under the lock, if there is one. Must call `body` and return its result. */
   run<T>(body: () => T): T;
-  /**
-   * Called when the lock is lost.
-   *
-   * @param reason a description that does not contain the key
-   */
+  /** `reason` does not contain the key. */
   lost(reason: string): void;
-  /** Called once, after all other methods: when the lock is lost, or when the store has replied to the release. */
+  /** Called last: at the loss, or at the store's reply to the release. */
   ended(): void;
 }
 
 type Guard = <T>(action: () => T) => T | undefined;
 
-/** Wraps a tracer so that its errors go to `onError` and cannot affect a lock. */
 export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => void): LockTracer {
   const guard: Guard = (action) => {
     try {
@@ -120,7 +86,7 @@ export function guardedTracer(tracer: LockTracer, onError: (error: unknown) => v
   return { wait: (lock) => guardWait(guard(() => tracer.wait(lock))) };
 }
 
-/** Runs `body` exactly once and returns or throws its outcome, even if the tracer skips it, repeats it or throws. */
+/** Runs `body` exactly once, even if the tracer skips it, repeats it or throws. */
 function runOnce<T>(trace: HoldTrace | undefined, body: () => T, guard: Guard): T {
   const outcomes: (() => T)[] = [];
   const run = () => {

@@ -9,9 +9,7 @@ import type { Waiter } from '../waiting/waiter.js';
 
 type OnLost = LockCall['options']['onLost'];
 
-/** A transaction, as its keys see it. */
 export interface Keeper extends CallerTransaction {
-  /** The keys that it must release or pass on when it ends. */
   readonly kept: Set<KeptKey>;
   readonly isOpen: boolean;
 }
@@ -38,8 +36,8 @@ export class KeptKeys {
 }
 
 /**
- * One key of a transaction. It keeps a hold after its call has ended, and lends that hold's lease to the transaction's
- * later calls, which would otherwise wait for their own commit. Each of them gets a hold of its own, with its options.
+ * One key of a transaction. It keeps a hold after its call has ended, and lends the lease to the transaction's later
+ * calls, which would otherwise wait for their own commit.
  *
  * Those calls also wait in the key's queue, which times them out, and serves them if the transaction ends first.
  */
@@ -58,11 +56,9 @@ export class KeptKey {
 
   constructor(
     private readonly clock: Clock,
-    /** Called when it has neither a hold nor a waiter. */
     private readonly onIdle: () => void,
   ) {}
 
-  /** The loss of a lock that forbids the commit. */
   get loss(): LockLostError | undefined {
     return this.#earlierLoss ?? this.#hold?.lossBeforeCommit(this.#onLost);
   }
@@ -72,7 +68,6 @@ export class KeptKey {
     return this.#onLost === 'throw' ? this.loss : undefined;
   }
 
-  /** Serves a new call at once, or else puts it into the key's queue. */
   enqueue(waiter: Waiter, queue: KeyQueue): void {
     if (this.#lendTo(waiter, queue)) return;
     this.#waiters.set(waiter, queue);
@@ -101,7 +96,6 @@ export class KeptKey {
     this.#writers.add(transaction);
   }
 
-  /** Lends the lease to the waiting calls that can have it now, in their order. */
   serve(): void {
     for (const [waiter, queue] of this.#waiters) {
       if (waiter.hasEnded || this.#lendTo(waiter, queue)) this.#waiters.delete(waiter);

@@ -15,8 +15,8 @@ import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 const scopes = new AsyncContext<TransactionScope>('call');
 
 /**
- * The code that is a part of a transaction. Background work inherits the async context, so the context alone cannot
- * tell: a scope also ends, and its code then belongs to the next one out.
+ * The code that is part of a transaction. Background work inherits the async context, so a scope also ends, and its
+ * code then belongs to the enclosing scope.
  */
 export class TransactionScope {
   hasEnded = false;
@@ -27,16 +27,11 @@ export class TransactionScope {
     readonly kind: 'callback' | 'hooks',
   ) {}
 
-  /** Returns the scope of the running code, if that is a part of a transaction. */
   static current(): TransactionScope | undefined {
     return scopes.get()?.active;
   }
 
-  /**
-   * Runs the code that follows each message of a channel in the callback of a transaction, if `begin` returns one.
-   *
-   * @returns a function that stops that
-   */
+  /** Runs the code after each message of a channel in the transaction that `begin` returns, until it is unbound. */
   static bindTo<M>(channel: Channel<M, unknown>, begin: (message: M) => Transaction | undefined): () => void {
     return scopes.bindTo(channel, (message) => {
       const transaction = begin(message);
@@ -44,12 +39,11 @@ export class TransactionScope {
     });
   }
 
-  /** This scope or, once it has ended, the nearest one around it that has not. */
   get active(): TransactionScope | undefined {
     return this.hasEnded || !this.transaction.isOpen ? this.transaction.outer?.active : this;
   }
 
-  /** Calls `callback` in this scope, and also starts a lazy query that it returns, as those of Prisma and Knex are. */
+  /** Calls `callback` in this scope, and also starts a lazy query that it returns, as in Prisma and Knex. */
   run(callback: () => unknown): unknown {
     return scopes.run(this, () => {
       const result = callback();
@@ -75,18 +69,15 @@ export function startingTransactions(): Transaction[] {
 }
 
 /**
- * A transaction of the application, which keeps the exclusive locks of its calls until it has ended.
- *
- * An inner transaction passes them on to the outer one, because its calls may have written through either.
+ * A transaction of the application, which keeps the exclusive locks of its calls until it has ended. An inner one
+ * passes them on to the outer one, because its calls may have written through either.
  */
 export class Transaction implements Keeper {
   readonly since = nextMoment();
   isOpen = true;
   outer: TransactionScope | undefined = TransactionScope.current();
-  /** Shared with the outer transactions. */
   readonly keys: KeptKeys = this.outer?.transaction.keys ?? new KeptKeys();
   readonly kept = new Set<KeptKey>();
-  /** The level that the application has declared. */
   isolationLevel: string | undefined;
   /** Whether an error at the end of its callback comes too late for a rollback. */
   commitsInCallback = false;
@@ -97,11 +88,7 @@ export class Transaction implements Keeper {
     return (this.#ended ??= Promise.withResolvers()).promise;
   }
 
-  /**
-   * Runs a transaction, and releases its locks before the caller continues.
-   *
-   * @param transact begins it, and returns or settles after the commit or rollback
-   */
+  /** Runs `transact`, which begins and ends a transaction, and releases its locks before the caller continues. */
   static run(transact: (transaction: Transaction) => unknown): unknown {
     const transaction = new Transaction();
     let outcome: unknown;
@@ -132,7 +119,6 @@ export class Transaction implements Keeper {
       .then(unlessLost);
   }
 
-  /** Returns the error for a commit under a lost lock, which this transaction keeps or the running code is under. */
   refusalOfCommit(): LockLostError | undefined {
     const lost = this.kept.values().find(({ loss }) => loss)?.loss ?? lossInCallChain();
     return lost && new LockLostError(lost.key ?? '', lost.reason, lost.cause, undefined, true);
@@ -152,7 +138,6 @@ export class Transaction implements Keeper {
     return this === other || (this.outer?.active?.transaction.isWithin(other) ?? false);
   }
 
-  /** @returns the release, or `undefined` if there is nothing to wait for */
   end(): Promise<unknown> | undefined {
     this.isOpen = false;
     while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;

@@ -20,31 +20,22 @@ import { Lease } from '../holding/lease.js';
 const MIN_POLL_MS = 1;
 const POLL_BACKOFF = { initial: 50, max: 500 };
 export const RETRY_BACKOFF = { initial: 20, max: 500 };
-/** How long a call with `wait: 0` waits for the store's first connection. */
 const SINGLE_ATTEMPT_CONNECT_MS = 1_000;
 
-/** The in-process queue on whose behalf an {@link Acquirer} runs. */
 interface AcquirerListener {
-  /** Returns the request of the waiter that would get the key now. Not called after {@link Acquirer.stop}. */
+  /** Returns the request of the next holder. Not called after {@link Acquirer.stop}. */
   nextRequest(): LockRequest;
-  /** Returns whether the next attempt may join the store's queue. */
   mayQueue(): boolean;
   onStatus(status: QueueStatus): void;
-  /** Called when an inspection of the key, rather than the acquisition itself, has updated the status. */
   onInspected(): void;
-  /** Called with a valid lease and its ttl. The acquisition has then ended. */
   onGranted(lease: Lease, ttl: number): void;
-  /** Called when the acquisition has ended after {@link Acquirer.stop}. */
   onStopped(): void;
 }
 
-/**
- * An identity in the store. Retries reuse it, to keep its position in the queue and to find a grant whose reply was
- * lost.
- */
+/** Retries reuse the owner, to keep its position in the queue and to find a grant whose reply was lost. */
 interface Owner {
   readonly token: string;
-  /** The ttl of all of this owner's requests. It is fixed, so that their order of arrival does not matter. */
+  /** Fixed, so that the order in which this owner's requests arrive does not matter. */
   readonly ttl: number;
   /** Whether the store may have a queue entry or a lease for it. */
   needsCleanup: boolean;
@@ -60,7 +51,6 @@ export class Acquirer {
   #status: QueueStatus | undefined;
   #updatedAt: number;
   #wasBlocked = false;
-  /** The start of a status refresh that has had no reply yet. */
   #refreshingSince: number | undefined;
 
   constructor(
@@ -77,7 +67,6 @@ export class Acquirer {
     return this.#stopped;
   }
 
-  /** The last status that the store has reported. */
   get status(): QueueStatus | undefined {
     return this.#status;
   }
@@ -99,22 +88,19 @@ export class Acquirer {
     return this.#status?.kind === 'contended' ? this.#status.holder : undefined;
   }
 
-  /** The time at which the holder's lease expires unless it is renewed; `Infinity` if the store does not report it. */
   get holderExpiresAt(): number {
     return this.#updatedAt + (this.holder?.remaining ?? Infinity);
   }
 
-  /** How long a status refresh has been without a reply, in ms. */
   get silentFor(): number {
     return this.#refreshingSince === undefined ? 0 : this.context.clock.now() - this.#refreshingSince;
   }
 
-  /** Whether the store has reported another holder, and has not gone silent since. */
   get isContended(): boolean {
     return this.#status?.kind === 'contended' && this.silentFor < MAX_SILENCE_MS;
   }
 
-  /** Runs the acquisition to its end. Never rejects. */
+  /** Never rejects. */
   async run(): Promise<void> {
     this.context.pending.add();
     let granted: { readonly lease: Lease; readonly ttl: number } | undefined;
@@ -142,8 +128,7 @@ export class Acquirer {
         if (!result.acquired) {
           failures = 0;
           this.#report({ kind: 'contended', holder: result.holder });
-          // After a single attempt there is no pause, so that callers that arrived meanwhile join the store's queue
-          // immediately.
+          // No pause after a single attempt, so that new callers join the store's queue at once.
           if (wait) await this.#wakeSignal.sleep(pollDelay(result, polls++));
           continue;
         }
@@ -179,24 +164,20 @@ export class Acquirer {
     this.context.pending.done();
   }
 
-  /** Cancels the acquisition, and releases any queue entry or lease that it has in the store. */
   stop(): void {
     this.#stopped = true;
     this.#controller.abort();
     this.#wakeSignal.notify();
   }
 
-  /** Skips the rest of the poll interval, because the key may be free. Returns whether the acquirer was pausing. */
+  /** Skips the rest of the poll interval. Returns whether the acquirer was pausing. */
   pollNow(): boolean {
     const { isSleeping } = this.#wakeSignal;
     this.#wakeSignal.notify();
     return isSleeping;
   }
 
-  /**
-   * Verifies the last status. A store with push notifications is silent both while the key is held and while it is
-   * down.
-   */
+  /** Verifies the last status. A store that pushes is silent both while the key is held and while it is down. */
   refreshStatus(): void {
     const last = this.#status;
     if (last === undefined || this.#refreshingSince !== undefined) return;
@@ -289,7 +270,6 @@ function newOwner(ttl: number): Owner {
   return { token: ownerToken(), ttl, needsCleanup: false, hasUnconfirmedRequest: false };
 }
 
-/** Sets the ttl of a new lease, or abandons it and throws. */
 async function changeTtl(lease: Lease, ttl: number): Promise<void> {
   const { outcome, cause } = await lease.renew(ttl);
   if (outcome === 'renewed') return;
@@ -297,7 +277,6 @@ async function changeTtl(lease: Lease, ttl: number): Promise<void> {
   throw new Error(`it did not confirm the ttl (${ttl} ms) of a granted lease`, { cause });
 }
 
-/** Returns a new lease if it is valid, or abandons it and throws. */
 function requireValid(lease: Lease, ttl: number): Lease {
   if (lease.check()) return lease;
   lease.abandon();

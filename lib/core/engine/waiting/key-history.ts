@@ -4,17 +4,13 @@ import type { Acquirer } from './acquirer.js';
 import type { Refusal, Waiter } from './waiter.js';
 
 /**
- * The latest events of one key. They explain a wait that ends while the store has not replied yet, which is common in a
- * long queue: there, each waiter gets its turn just before its timeout.
+ * The latest events of one key, which explain a wait that ends before the store has replied. That is common in a long
+ * queue, where each waiter gets its turn just before its timeout.
  */
 export class KeyHistory {
-  /** The last time at which the key was known to be taken. */
   #takenUntil = -Infinity;
-  /** The time of the store's latest grant. */
   #grantedAt = -Infinity;
-  /** The time from the request to that grant, in ms. */
   #grantLatency = 0;
-  /** The error with which the last acquirer has ended. */
   #failure: unknown;
 
   constructor(
@@ -26,7 +22,6 @@ export class KeyHistory {
     this.#takenUntil = this.clock.now();
   }
 
-  /** Keeps the last status of an acquirer that is about to end. */
   noteEnd({ isContended, status }: Acquirer): void {
     if (isContended) this.noteTaken();
     if (status !== undefined) this.#failure = status.kind === 'unreachable' ? status.cause : undefined;
@@ -36,21 +31,18 @@ export class KeyHistory {
     this.noteEnd(acquirer);
     this.#failure = undefined;
     this.#grantedAt = this.clock.now();
-    // A request that had a status was waiting for a holder or for a retry, so its duration is not a latency.
+    // A request that had a status was waiting for a holder or a retry, which is not latency.
     this.#grantLatency = acquirer.status === undefined ? this.#grantedAt - acquirer.updatedAt : 0;
   }
 
-  /** Returns the last key of the waiter's call that was known to be taken while the call waited for it. */
   contendedKeyOf({ caller, enqueuedAt }: Waiter): string | undefined {
     return this.#takenUntil > enqueuedAt ? this.key : caller.contendedKey;
   }
 
   /**
    * Returns the refusal for a wait that ends without a reply. It is contention only if a key was taken during the wait,
-   * and the store is neither silent nor slower than the wait.
-   *
-   * @param awaitingReplySince the start of the oldest request without a reply. Silence counts from then, even before
-   *   this wait
+   * and the store is neither silent nor slower than the wait. Silence counts from the oldest request without a reply,
+   * even before this wait.
    */
   explain(waiter: Waiter, awaitingReplySince: number): Refusal {
     const { enqueuedAt, caller } = waiter;

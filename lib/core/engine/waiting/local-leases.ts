@@ -2,20 +2,18 @@ import type { Clock, Timer } from '../../contract/index.js';
 import type { Lease } from '../holding/lease.js';
 
 interface RetentionListener {
-  /** Called when `minHold` ends, unless the lease has been removed. */
   readonly onDue: () => void;
-  /** Called when the lease is lost before that. It then keeps no caller from asking the store. */
   readonly onLost: () => void;
 }
 
-/** The leases that this process has for one key, including those without a holder that are retained for `minHold`. */
+/** This process's leases of one key, including those that are retained for `minHold`. */
 export class LocalLeases {
   /** A retained lease has the timer of its release. */
   readonly #leases = new Map<Lease, Timer | undefined>();
-  /** The retained leases that have been lost, and block no caller while they await their release. Created lazily. */
+  /** Retained leases that are lost, and block no caller while they await their release. */
   #lost: Set<Lease> | undefined;
   #exclusive: Lease | undefined;
-  /** The newest lease of readers for each ttl. Most keys never have one, so it is created for the first. */
+  /** The newest shared lease for each ttl. Created lazily, because most keys have none. */
   #newestShared: Map<number, Lease> | undefined;
 
   constructor(private readonly clock: Clock) {}
@@ -24,17 +22,15 @@ export class LocalLeases {
     return this.#leases.size === 0;
   }
 
-  /** The number of leases, without the retained ones that have been lost. */
   get size(): number {
     return this.#leases.size - (this.#lost?.size ?? 0);
   }
 
-  /** While it exists, no exclusive request or single attempt is sent, and the key counts as taken locally. */
+  /** While it exists, no exclusive request or single attempt is sent. */
   get exclusive(): Lease | undefined {
     return this.#exclusive;
   }
 
-  /** The earliest time at which `minHold` lets one of the leases go. */
   get firstMinHoldEnd(): number {
     return Math.min(...this.#active().map(({ minHoldEnd }) => minHoldEnd));
   }
@@ -43,7 +39,6 @@ export class LocalLeases {
     return [...this.#leases.keys()];
   }
 
-  /** Returns the number of permits that this process has of a semaphore with `limit` permits. */
   permitsOf(limit: number): number {
     return this.#active().filter(({ mode }) => mode.limit === limit).length;
   }
@@ -60,13 +55,11 @@ export class LocalLeases {
     if (this.#leases.has(lease)) (this.#newestShared ??= new Map()).set(lease.ttl, lease);
   }
 
-  /** Adds a lease, or keeps one that is handed off. */
   add(lease: Lease, { isExclusive }: { readonly isExclusive: boolean }): void {
     this.#leases.set(lease, undefined);
     if (isExclusive) this.#exclusive = lease;
   }
 
-  /** Keeps a lease without a holder for `duration` ms. */
   retain(lease: Lease, duration: number, { onDue, onLost }: RetentionListener): void {
     this.#leases.set(lease, this.clock.after(duration, onDue));
     lease.retain(duration, {
@@ -79,7 +72,7 @@ export class LocalLeases {
     });
   }
 
-  /** Reports a lease as lost after a forced release. The caller must still remove it. */
+  /** The caller must still remove the lease. */
   evict(lease: Lease): void {
     lease.lose('it was released by force');
     // A retained lease has no holder left to release it, and the store may keep local state for it.

@@ -2,19 +2,17 @@ import type { Caller } from '../calls/caller.js';
 import type { HoldSet } from '../holding/hold-set.js';
 import type { KeyQueue } from './key-queue.js';
 
-/** A queue is overloaded for a call if its first waiter has waited for this fraction of the call's `wait`. */
+/** A queue is overloaded once its first waiter has waited for this fraction of `wait`. */
 const OVERLOADED_FROM = 3 / 4;
 /**
- * After a call with precedence, its keys serve their other waiters for this many times its duration. One that has
- * failed has held its first keys in vain, and those of other processes may be doing the same.
+ * After a call with precedence, its keys serve other waiters for this many times its duration. A failed call has held
+ * its first keys in vain, and other processes may be doing the same.
  */
 const PAUSE = { served: 2, failed: 10 };
 
 /**
- * Now and then, lets a new call with several keys go to the front of their queues. An overloaded queue serves each
- * waiter just before its timeout, so no call would otherwise have time left to wait for a further key.
- *
- * @param queues for each key of the call in order, its queue in this process
+ * Occasionally lets a new call with several keys go to the front of their queues. An overloaded queue serves each
+ * waiter just before its timeout, which leaves no time to wait for a further key.
  */
 export function offerPrecedence(
   caller: Caller,

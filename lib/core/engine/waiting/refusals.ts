@@ -6,10 +6,7 @@ import type { StoreRequests } from './store-requests.js';
 import type { WaitList } from './wait-list.js';
 import type { Refusal, Waiter } from './waiter.js';
 
-/**
- * Decides whether a waiter has to be refused, and why: for a holder in this process, a holder elsewhere, an outage, or
- * `maxWaiters`. It only reads. The `KeyQueue` acts on its decisions.
- */
+/** Decides whether a waiter must be refused, and why. It only reads: the `KeyQueue` acts on its decisions. */
 export class Refusals {
   constructor(
     private readonly context: EngineContext,
@@ -19,7 +16,6 @@ export class Refusals {
     private readonly history: KeyHistory,
   ) {}
 
-  /** Returns the refusal for a new waiter, or `undefined` if it may join the queue. */
   onArrival(waiter: Waiter): Refusal | undefined {
     const { request } = waiter;
     if (request.signal?.aborted) return { kind: 'cancelled', reason: request.signal.reason };
@@ -32,32 +28,29 @@ export class Refusals {
     return obstacle?.kind === 'contended' ? obstacle : undefined;
   }
 
-  /** Returns the refusal for a wait that ends now. */
   diagnose(waiter: Waiter): Refusal {
     return this.obstacle(waiter) ?? this.history.explain(waiter, this.requests.awaitingReplySince);
   }
 
-  /** Returns the refusal for a waiting single attempt, or `undefined` while it may still get the key. */
   forSingleAttempt(waiter: Waiter): Refusal | undefined {
     const obstacle = this.obstacle(waiter);
     const isRetried = obstacle?.kind === 'unavailable' && waiter.request.shouldRetry?.();
     return isRetried ? undefined : obstacle;
   }
 
-  /** Returns the refusal for `maxWaiters`. A queue that an outage has filled is reported as that outage. */
+  /** A queue that an outage has filled is reported as that outage. */
   forFullQueue(waiter: Waiter): Refusal {
     const { minHold, maxWaiters } = waiter.request;
     const obstacle = this.obstacle(waiter) ?? { kind: 'contended', holder: undefined, retryIn: minHold };
     return obstacle.kind === 'contended' ? { ...obstacle, maxWaiters } : obstacle;
   }
 
-  /** Whether `surplusWaiters()` would include a new waiter. It does not walk the queue, which may be long. */
+  /** Whether `surplusWaiters()` would include a new waiter, without walking a long queue. */
   isSurplus(waiter: Waiter): boolean {
     const undecided = this.requests.undecidedWaiters;
     return this.#countBlocked(undecided.length) > waiter.request.maxWaiters && !undecided.includes(waiter);
   }
 
-  /** Returns the waiters that exceed their `maxWaiters`, among those that the store has shown to be blocked. */
   surplusWaiters(): Waiter[] {
     const undecided = new Set(this.requests.undecidedWaiters);
     const surplus: Waiter[] = [];
@@ -71,11 +64,7 @@ export class Refusals {
     return surplus;
   }
 
-  /**
-   * Finds what keeps a waiter from the key now: a holder in this process, a holder elsewhere, or an outage.
-   *
-   * @returns `undefined` until the store has replied
-   */
+  /** Returns what keeps a waiter from the key now, or `undefined` until the store has replied. */
   obstacle(waiter: Waiter): Refusal | undefined {
     const now = this.context.clock.now();
     if (this.isTakenLocally(waiter)) {
@@ -94,7 +83,6 @@ export class Refusals {
     return { kind: 'unavailable', cause: status.kind === 'unreachable' ? status.cause : undefined, silentFor };
   }
 
-  /** Whether the leases of this process, together with its earlier requests, leave no room for the waiter. */
   isTakenLocally(waiter: Waiter): boolean {
     const { leases, requests } = this;
     if (leases.exclusive !== undefined) return true;
@@ -119,7 +107,7 @@ export class Refusals {
     return this.leases.size === 0 ? 1 : 0;
   }
 
-  /** The number of waiters that `maxWaiters` does not count, because they may be about to become holders. */
+  /** The number of waiters that may be about to become holders, which `maxWaiters` does not count. */
   #freePermits({ request }: Waiter): number {
     if (this.leases.exclusive !== undefined) return 0;
     // Free permits are of no use behind an exclusive waiter.

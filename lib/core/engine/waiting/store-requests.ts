@@ -5,49 +5,43 @@ import type { LocalLeases } from './local-leases.js';
 import type { WaitList } from './wait-list.js';
 import type { Waiter } from './waiter.js';
 
-/** The number of requests of one mode that may wait in the store's queue, where each of them polls. */
+/** Limits each mode's requests in the store's queue, because each of them polls. */
 const MAX_QUEUED_REQUESTS = 8;
 /**
- * The number of further requests that each immediate grant allows. A larger value wastes requests on a busy semaphore,
- * and a smaller one is slower to take permits that become free together.
+ * The further requests that each immediate grant allows. More would waste requests on a busy semaphore, and fewer would
+ * be slow to take permits that become free together.
  */
 const WINDOW_GROWTH = 3;
 
-/** One acquisition in the store. It is not a waiter's `request`, which holds the options of its call. */
+/** One acquisition in the store, unlike a waiter's `request`, which holds its options. */
 export interface StoreRequest {
   readonly acquirer: Acquirer;
-  /** The first waiter of the group that it is matched with. It can change, but only within its mode. */
+  /** The first waiter of the group that it serves. It can change within its mode. */
   waiter: Waiter;
 }
 
-/** What the queue has to do after {@link StoreRequests.match}. */
 interface Changes {
-  /** The new requests, to be sent. */
   readonly added: readonly StoreRequest[];
-  /** The requests that have no waiter any more, to be withdrawn. */
   readonly leftOver: readonly StoreRequest[];
 }
 
 /**
- * The requests that this process has in the store for one key, and the waiters that they serve.
+ * This process's requests in the store for one key, and the waiters that they serve.
  *
- * A request belongs to the queue, not to a waiter. Its grant goes to the first waiter of its mode, and it is withdrawn
- * only when no waiter of that mode is left for it. Otherwise an overloaded key would serve nobody: each waiter reaches
- * the head just before its timeout, and would take its request with it.
- *
- * Requests are sent in the order of arrival, and none for the waiters behind an exclusive one. A waiter therefore
- * passes an earlier exclusive waiter only with the request of one that has given up.
+ * A request belongs to the queue: its grant goes to the first waiter of its mode, and it is withdrawn only when no such
+ * waiter is left. Otherwise an overloaded key would serve nobody, because each waiter reaches the head just before its
+ * timeout, and would take its request with it.
  *
  * The *modes* are exclusive, shared, and each number of permits. Single attempts (`wait: 0`) count as modes of their
  * own, unless they are exclusive.
  */
 export class StoreRequests {
-  /** In the order in which they were sent. One that was withdrawn remains until its acquirer has ended. */
+  /** Oldest first. A withdrawn request remains until its acquirer has ended. */
   readonly #requests: StoreRequest[] = [];
   #barrier: Waiter | undefined;
   /**
-   * The number of requests that a mode may have besides those in the store's queue. It closes when one is blocked, and
-   * grows with each that the store grants at once, like the congestion window of TCP.
+   * How many requests a mode may have besides those in the store's queue. Like TCP's congestion window, it closes when
+   * one is blocked, and grows with each immediate grant.
    */
   #window = Infinity;
 
@@ -76,7 +70,6 @@ export class StoreRequests {
     return !this.#barrier.isExclusive && this.waiters.length < 2 * MAX_QUEUED_REQUESTS;
   }
 
-  /** The time at which the oldest request without a reply was sent; `Infinity` if all have had one. */
   get awaitingReplySince(): number {
     let since = Infinity;
     for (const { acquirer } of this.#requests) {
@@ -85,7 +78,6 @@ export class StoreRequests {
     return since;
   }
 
-  /** The readers and waiters for permits whose requests the store may yet grant at once. */
   get undecidedWaiters(): Waiter[] {
     return this.#requests
       .filter(({ acquirer, waiter }) => !acquirer.wasBlocked && !waiter.isExclusive)
@@ -93,10 +85,9 @@ export class StoreRequests {
   }
 
   /**
-   * Matches the requests of each mode with its waiters, both in order, and adds the requests that are missing up to the
-   * barrier. When a waiter has left, its request thus passes to the next waiter of its mode.
+   * Matches the requests of each mode with its waiters, in order, and creates the missing ones up to the barrier.
    *
-   * @param create returns a new request, which has not been sent
+   * @returns the requests to send, and those to withdraw
    */
   match(create: (waiter: Waiter) => StoreRequest): Changes {
     this.#barrier = undefined;
@@ -114,7 +105,6 @@ export class StoreRequests {
     return { added, leftOver: unmatched };
   }
 
-  /** Clears the barrier and opens the window, once no waiter or request is left. */
   reset(): void {
     this.#barrier = undefined;
     this.#window = Infinity;
@@ -127,12 +117,10 @@ export class StoreRequests {
     return waiter.isExclusive || this.#ofMode(waiter).indexOf(request) < this.#maxQueued(waiter);
   }
 
-  /** Closes the window, because a request has been blocked. */
   noteBlocked(): void {
     this.#window = 0;
   }
 
-  /** Removes a request that the store has granted with `ttl`, and returns the waiter that gets its lease. */
   complete(request: StoreRequest, ttl: number): Waiter {
     // If the store grants a later request first, the lease still goes to the earliest waiter that can use it.
     const canUse = ({ acquirer, waiter }: StoreRequest): boolean =>
@@ -143,31 +131,26 @@ export class StoreRequests {
     return waiter;
   }
 
-  /** Removes a request whose acquirer has ended. */
   remove(request: StoreRequest): void {
     this.#requests.splice(this.#requests.indexOf(request), 1);
   }
 
-  /** Makes every request skip the rest of its poll interval. */
   pollNow(): void {
     for (const { acquirer } of this.#requests) acquirer.pollNow();
   }
 
-  /** Whether the waiter's mode has a request, even a withdrawn one. */
   hasRequestInModeOf(waiter: Waiter): boolean {
     return this.#ofMode(waiter).length > 0;
   }
 
-  /** Returns the request that is matched with the waiter's group. */
   requestOf(waiter: Waiter): StoreRequest | undefined {
     const first = this.waiters.firstInGroupOf(waiter);
     return this.#requests.find((request) => request.waiter === first && !request.acquirer.stopped);
   }
 
   /**
-   * Returns the acquirer whose status applies to a waiter: that of the oldest active request in its mode that has had a
-   * reply. A waiter without a request uses the mode of the barrier. The waiter's own request would not do, because it
-   * changes whenever an earlier waiter leaves.
+   * Returns the acquirer whose status applies to a waiter: the oldest with a reply in its mode, or in the barrier's if
+   * it has no request. Its own request would not do, because that changes whenever an earlier waiter leaves.
    */
   statusSourceOf(waiter: Waiter): Acquirer | undefined {
     const served = this.requestOf(waiter) === undefined ? this.#barrier : waiter;
@@ -175,7 +158,6 @@ export class StoreRequests {
     return this.#ofMode(served).find(({ acquirer }) => acquirer.status && !acquirer.stopped)?.acquirer;
   }
 
-  /** Whether one more request of the waiter's mode may be sent: the store could grant it, and the window has room. */
   #mayRequest(waiter: Waiter): boolean {
     // Withdrawn requests count: the contract allows only one exclusive acquisition of a key at a time.
     const requests = this.#ofMode(waiter).length;
@@ -207,7 +189,6 @@ export class StoreRequests {
   }
 }
 
-/** Whether a request can serve both waiters. Unless it is exclusive, a single attempt needs a request of its own. */
 export function isSameMode(one: Waiter, other: Waiter): boolean {
   return (
     limitOf(one.request) === limitOf(other.request) &&

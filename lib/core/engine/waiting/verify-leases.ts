@@ -7,14 +7,12 @@ import type { Lease } from '../holding/lease.js';
 /** Limits the routine verifications to 50 a second for each store. */
 const MIN_TURN_MS = 20;
 
-/** The end of the last routine verification that is queued for each store. */
+/** The last queued verification of each store. */
 const queues = new WeakMap<Backend, Promise<void>>();
 
 /**
- * Verifies a key after those that are queued before it. Calls pile up behind many keys when the store is slow, and
- * their reads must not take its connections from acquisitions then.
- *
- * @param leasesOf returns the leases to verify when the key's turn has come
+ * Verifies one key at a time. Calls pile up behind many keys when the store is slow, and their reads must not take its
+ * connections from acquisitions.
  */
 export function verifyInTurn(clock: Clock, backend: Backend, key: string, leasesOf: () => Lease[]): Promise<void> {
   const turn = (queues.get(backend) ?? Promise.resolve()).then(async () => {
@@ -26,7 +24,7 @@ export function verifyInTurn(clock: Clock, backend: Backend, key: string, leases
   return turn;
 }
 
-/** Ends those of a key's leases that the store no longer has. One read covers them all. Never rejects. */
+/** Ends the leases that the store no longer has. Never rejects. */
 export async function verifyLeases({ store }: Backend, key: string, leases: readonly Lease[]): Promise<void> {
   const live = leases.filter((lease) => lease.check());
   if (live.length === 0) return;

@@ -6,8 +6,7 @@ import type { Waiter } from './waiter.js';
 /**
  * The waiters of one key in one process, in the order in which their calls began.
  *
- * A *group* is what one grant of the store serves: readers with the same options that have no other mode between them,
- * or else a single waiter. Its first waiter represents it in the queue. A group leaves the list with its grant.
+ * A *group* is what one grant serves: readers with the same options and no other mode between them, or a single waiter.
  */
 export class WaitList {
   /** The smallest `maxWaiters` that a waiter has had. A shorter list needs no scan for surplus waiters. */
@@ -15,14 +14,13 @@ export class WaitList {
 
   /** The first waiter of each group. */
   readonly #queue = new Fifo<Waiter>();
-  /** The group of each reader that can share a lease. Most keys never have one, so it is created for the first. */
+  /** The group of each reader that can share a lease. Created lazily, because most keys have none. */
   #groups: Map<Waiter, Waiter[]> | undefined;
   #length = 0;
   #singleAttempts = 0;
 
   constructor(private readonly limits: HandOffLimits) {}
 
-  /** The first waiter. `behind` links it to the first waiter of the next group. */
   get head(): Waiter | undefined {
     return this.#queue.head;
   }
@@ -31,7 +29,7 @@ export class WaitList {
     return this.#length;
   }
 
-  /** Whether a waiter has `wait: 0`. It saves scanning a long list at each reply. */
+  /** Saves scanning a long list at each reply. */
   get hasSingleAttempts(): boolean {
     return this.#singleAttempts > 0;
   }
@@ -53,7 +51,6 @@ export class WaitList {
     this.smallestMaxWaiters = Math.min(this.smallestMaxWaiters, waiter.request.maxWaiters);
   }
 
-  /** Removes the waiter, and returns whether it was listed. */
   remove(waiter: Waiter): boolean {
     const group = this.#groups?.get(waiter);
     if (group === undefined) {
@@ -72,12 +69,10 @@ export class WaitList {
     return this.#groups?.get(waiter)?.[0] ?? waiter;
   }
 
-  /** Returns a copy of a waiter's group. */
   groupOf(waiter: Waiter): Waiter[] {
     return this.#groups?.get(waiter)?.slice() ?? [waiter];
   }
 
-  /** Returns a copy of the list, from the group of `start` on. */
   toArray(start = this.head): Waiter[] {
     const waiters: Waiter[] = [];
     for (let first = start; first !== undefined; first = first.behind) waiters.push(...this.groupOf(first));
@@ -85,12 +80,12 @@ export class WaitList {
   }
 
   /**
-   * Returns the waiter behind which a new one belongs. A call that has waited for an earlier key would always time out
-   * at the end of an overloaded queue, because the younger calls there keep their places until after its deadline.
+   * Returns the waiter behind which a new one belongs. At the end of an overloaded queue, a call that has waited for an
+   * earlier key would always time out behind younger calls.
    */
   #placeFor({ caller: { rank } }: Waiter, barrier: Waiter | undefined): Waiter | undefined {
     let back = this.#queue.tail;
-    // From both ends, because the call is usually either one of the oldest or one of the youngest.
+    // From both ends, because a call is usually among the oldest or the youngest.
     for (let front = barrier; front?.behind && back && back.caller.rank > rank; front = front.behind) {
       if (front.behind.caller.rank > rank) return front;
       back = back.before;
@@ -98,7 +93,7 @@ export class WaitList {
     return back;
   }
 
-  /** Returns the group that a new waiter joins, an empty one if it is the first, or `undefined` if it cannot share. */
+  /** Returns the group to join, which may be empty, or `undefined` if the waiter cannot share. */
   #groupFor({ request }: Waiter, ahead: Waiter | undefined): Waiter[] | undefined {
     if (!canJoinGroup(request, 1, request, this.limits)) return undefined;
     for (let first = ahead; first && limitOf(first.request) === Infinity; first = first.before) {

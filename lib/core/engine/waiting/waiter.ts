@@ -19,24 +19,22 @@ import { about, type LockEvents } from '../reporting/lock-events.js';
 import type { WaitTrace } from '../reporting/lock-telemetry.js';
 
 const MAX_REFRESH_LEAD_MS = 1_000;
-/** The most by which a call with several keys may exceed its wait, as a fraction of the wait and in ms. */
+/** How far a call with several keys may exceed its wait. `max` is in ms. */
 const EXTRA_TIME = { fraction: 1 / 10, max: 250 };
 const NESTED_WAIT_WARNING_MS = 1_000;
 
 const WITHDRAWN = new Error('the call waits for an earlier key');
 
-/** The reason why a wait ends without the key. */
 export type Refusal =
   | {
       readonly kind: 'contended';
       /** Default: the waiter's key. */
       readonly key?: string | undefined;
       readonly holder: string | undefined;
-      /** Whether a transaction keeps the key. It is known only for a holder in this process. */
+      /** Whether a transaction keeps the key. Known only for a local holder. */
       readonly isKept?: boolean;
-      /** Set if the local queue was full. */
       readonly maxWaiters?: number;
-      /** The time for which `minHold` is expected to keep the key taken, in ms. */
+      /** The expected rest of `minHold`, in ms. */
       readonly retryIn?: number;
     }
   | { readonly kind: 'unavailable'; readonly cause: unknown; readonly silentFor: number }
@@ -46,11 +44,9 @@ export interface WaiterQueue {
   readonly holds: readonly Hold[];
   /** Called shortly before the timeout. */
   refreshStatus(waiter: Waiter): void;
-  /** Returns whether the waiter has a request in the store that may yet be granted at once. */
+  /** Whether the waiter has a request that may yet be granted at once. */
   awaitsReply(waiter: Waiter): boolean;
-  /** Returns the refusal for a wait that ends now, which is derived from the store's last status. */
   diagnose(waiter: Waiter): Refusal;
-  /** Ends the wait. */
   refuse(waiter: Waiter, refusal: Refusal): void;
 }
 
@@ -60,7 +56,7 @@ interface WaiterOptions {
   readonly backend: Backend;
   readonly caller: Caller;
   readonly request: LockRequest;
-  /** The holds of the same key in the caller's own async call chain, innermost first. */
+  /** The holds of the same key in the caller's call chain, innermost first. */
   readonly ancestors: readonly Hold[];
 }
 
@@ -74,7 +70,7 @@ export class Waiter implements Queued<Waiter>, Activity {
   readonly isWaiting = true;
   readonly enqueuedAt: number;
   readonly promise: Promise<Hold>;
-  /** Called when its request has to wait, because the key is taken or the store is unreachable, and on a refusal. */
+  /** Called when the key is taken or the store is unreachable, and on a refusal. */
   onBlocked: (() => void) | undefined;
   /** Returns whether a transaction around the call keeps the key, and cannot lend it. */
   isBehindOwnCaller: (() => boolean) | undefined;
@@ -127,7 +123,7 @@ export class Waiter implements Queued<Waiter>, Activity {
     return this.#queue?.holds ?? [];
   }
 
-  /** Whether `wait` is 0: there is no timeout, and the store's first reply decides. */
+  /** Whether `wait` is 0, so that the store's first reply decides. */
   get isSingleAttempt(): boolean {
     return this.request.wait === 0;
   }
@@ -136,7 +132,7 @@ export class Waiter implements Queued<Waiter>, Activity {
     return limitOf(this.request) === 1;
   }
 
-  /** Whether the earlier keys of the call have used up its wait, and its extra time. */
+  /** Whether the call's earlier keys have used up its wait and its extra time. */
   get isOverdue(): boolean {
     return !this.isSingleAttempt && this.caller.acquiredKeys > 0 && this.enqueuedAt >= this.#extendedDeadline;
   }
@@ -151,7 +147,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     return acquiredKeys === keyCount - 1 && fence > highestFence;
   }
 
-  /** Starts the timeout, and listens to the caller's signal. */
   start(queue: WaiterQueue): void {
     const { wait, signal } = this.request;
     this.#queue = queue;
@@ -164,12 +159,11 @@ export class Waiter implements Queued<Waiter>, Activity {
     }
   }
 
-  /** Ends the wait because of a shutdown. */
   interrupt(): void {
     this.#queue?.refuse(this, { kind: 'cancelled', reason: new LockShutdownError(this.request.key) });
   }
 
-  /** Gives up the wait, or the key if it has been granted, because the call must first wait for an earlier key. */
+  /** Gives up the wait or the key, because the call must first wait for an earlier key. */
   withdraw(): void {
     if (this.#hold === undefined) {
       this.#queue?.refuse(this, { kind: 'cancelled', reason: WITHDRAWN });
@@ -205,8 +199,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   /**
-   * The time until which the request for a further key may await its reply. In an overloaded queue, every call gets its
-   * first key just before the deadline. Without extra time for the other keys, none would complete.
+   * In an overloaded queue, every call gets its first key just before the deadline. Without extra time for the replies
+   * for its other keys, none would complete.
    */
   get #extendedDeadline(): number {
     if (this.caller.acquiredKeys === 0) return this.#deadline;
@@ -214,7 +208,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     return Math.max(this.#deadline, Math.min(this.enqueuedAt, this.#deadline) + extraTime);
   }
 
-  /** Returns a hold of the key in the same call chain that is still valid. */
   #checkAncestors(): Hold | undefined {
     return this.#ancestors.find((hold) => hold.checkHeld());
   }
@@ -244,10 +237,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   /**
-   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does that
-   * again only if the store has replied in the meantime, and a newer request is now outstanding.
-   *
-   * @param deferredAt the time at which it last allowed for a stall
+   * Ends a wait at its timeout. An outstanding reply first gets time for a stall of the event loop, and again only if
+   * the store has replied since `deferredAt`.
    */
   #timeOut(queue: WaiterQueue, deadline: number, deferredAt = -Infinity): void {
     const { clock } = this.context;
@@ -263,7 +254,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     }
   }
 
-  /** Calls back at `time`, and keeps the process alive until then. */
   #at(time: number, callback: () => void): void {
     const { clock } = this.context;
     // Node's timers can fire up to 1 ms early.
@@ -275,7 +265,6 @@ export class Waiter implements Queued<Waiter>, Activity {
     if (this.#checkAncestors()) this.caller.emit('nestedWait', () => ({ ...this.#about, waited: this.caller.waited }));
   }
 
-  /** Emits the event for a refusal, and returns its error. */
   #report(refusal: Refusal): unknown {
     const { key } = this.request;
     const { waited } = this.caller;
