@@ -14,13 +14,11 @@ function afterPendingIo(callback: () => void): Timer {
 }
 
 /**
- * Runs the `callback` of a timeout once the store has had time to reply. A stall of the event loop, such as from
- * refusing thousands of waiters, delays both replies and requests. This therefore reads pending I/O, and then waits for
- * as long as the timeout is late, up to {@link MAX_SILENCE_MS}.
+ * Runs the `callback` of a timeout once the store has had time to reply. A stall of the event loop delays both replies
+ * and requests, so this reads pending I/O, and then waits for as long as the timeout is late.
  *
- * @param deadline the time on `clock` at which the timeout was due
- * @param delay the least time to wait, in ms, for a store that holds its replies back
- * @returns `undefined` if there was no stall, and `callback` has already run
+ * @param delay the minimum wait in ms, for a store that holds its replies back
+ * @returns `undefined` if `callback` has already run
  */
 export function afterStall(clock: Clock, deadline: number, callback: () => void, delay = 0): Timer | undefined {
   // Neither the clock of a test nor fake timers advance during a stall. Real timers are always slightly late.
@@ -38,7 +36,6 @@ export function afterStall(clock: Clock, deadline: number, callback: () => void,
 export class Deadline {
   #timer: Timer;
 
-  /** Calls `onLate` after `timeout` ms, unless the deadline is cancelled first. */
   constructor(timeout: number, onLate: () => void) {
     // Node's timers can fire up to 1 ms early.
     this.#timer = systemClock.after(Math.max(0, Math.ceil(timeout)) + 1, () => {
@@ -52,17 +49,15 @@ export class Deadline {
 }
 
 export interface Bound<T> {
-  /** The timeout, in ms. */
+  /** In ms. */
   readonly timeout: number;
-  /** Called whenever the timeout ends. Returns how much longer to wait, in ms, if that is positive. */
+  /** Called at each timeout. A positive result extends the wait by that many ms. */
   readonly extension?: () => number;
-  /** Creates the timeout error. It receives the pending call, which may still be executed. */
+  /** Creates the timeout error. The pending call may still be executed. */
   readonly late: (call: Promise<T>) => unknown;
-  /** Converts the call's error. Default: the error itself. */
   readonly failure?: (error: unknown) => unknown;
 }
 
-/** Runs `call` with a timeout. A late result is dropped. */
 export function bounded<T>(call: () => Promise<T>, { timeout, extension, late, failure }: Bound<T>): Promise<T> {
   const sent = Promise.try(call);
   return new Promise((resolve, reject) => {

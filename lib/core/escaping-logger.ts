@@ -4,7 +4,7 @@ import { printable } from '../utils/printable.js';
 type Level = 'debug' | 'log' | 'warn' | 'error';
 export type Log = Readonly<Record<Level, (line: unknown, ...rest: unknown[]) => void>>;
 
-/** Wraps a logger, or Nest's for a context, so that a key or an error in a line cannot forge another line. */
+/** Wraps a logger, so that a key or an error in a line cannot forge another line. */
 export function escapingLogger(target: LoggerService | string): Log {
   const logger = typeof target === 'string' ? new Logger(target) : target;
   const writer =

@@ -14,14 +14,9 @@ const MAX_BUFFERED_LENGTH = 16_384;
 /** Most strings have only printable ASCII, and quoting them is much faster than `JSON.stringify()`. */
 const MAY_NEED_ESCAPE = /[^ !#-[\]-~]/;
 
-/** The property names of an object, in their own order and sorted, and the text that precedes each sorted value. */
+/** The property names of an object, unsorted and sorted, and the text before each sorted value. */
 type Shape = Readonly<Record<'names' | 'sorted' | 'labels', readonly string[]>>;
 
-/**
- * Returns the option `fingerprint` of a manual call.
- *
- * @throws LockOptionsError for a function, which only a decorator takes, or a promise
- */
 export function checkFingerprint(fingerprint: unknown, callSite: string): unknown {
   if (typeof fingerprint !== 'function' && !(fingerprint instanceof Promise)) return fingerprint;
   const what = typeof fingerprint === 'function' ? 'function' : 'promise';
@@ -29,15 +24,10 @@ export function checkFingerprint(fingerprint: unknown, callSite: string): unknow
 }
 
 /**
- * Returns the SHA-256 of plain data and `Temporal` values, regardless of the order of properties and of the entries of
- * maps and sets. As in JSON, a property that is `undefined` counts as absent. The cost is linear in the size of the
- * data, apart from sorting.
+ * Returns the SHA-256 of plain data and `Temporal` values, ignoring the order of properties and entries. Other values
+ * are refused, because their content may be hidden, as in `#private` fields.
  *
  * @param replace returns what counts in place of a value, at any depth
- * @returns `''` for `undefined`, which stands for a call without a fingerprint
- * @throws LockOptionsError for a value that is not plain data, because its content may be hidden, as in `#private`
- *   fields
- * @throws LockKeyError for data that is nested too deeply
  */
 export function fingerprintOf(data: unknown, callSite: string, replace?: (value: unknown) => unknown): string {
   if (data === undefined) return '';
@@ -50,7 +40,7 @@ export function fingerprintOf(data: unknown, callSite: string, replace?: (value:
   };
   /** The digests of large objects, so that one with many references is encoded once. */
   const digests = new Map<object, string>();
-  /** By their first name. The rows of a list have one shape, whose names are then sorted and quoted once. */
+  /** By first name. The rows of a list share one shape, so its names are sorted and quoted once. */
   const shapes = new Map<string | undefined, Shape>();
   const ancestors: object[] = [];
 
@@ -73,7 +63,7 @@ export function fingerprintOf(data: unknown, callSite: string, replace?: (value:
     return shape;
   };
 
-  /** Returns `Type(member,…)`, or `#` and the digest of that. The members of an object are its names and values. */
+  /** Returns `Type(member,…)`, or `#` and the digest of that. */
   const encodeObject = (object: object): string => {
     if (ancestors.length > MAX_DEPTH) {
       if (new Set(ancestors).size < ancestors.length) refuse('a circular reference');
@@ -116,9 +106,7 @@ function encodePrimitive(value: unknown): string {
   return Object.is(value, -0) ? '-0' : String(value);
 }
 
-/**
- * Whether an array has neither holes, which form parsers can leave, nor named properties. Indexes are enumerated first.
- */
+/** Whether an array has neither holes, which form parsers leave, nor named properties. Indexes are listed first. */
 function isDense(array: readonly unknown[]): boolean {
   const names = Object.keys(array);
   return names.length === array.length && (names.length === 0 || names.at(-1) === String(array.length - 1));

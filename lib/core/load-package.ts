@@ -1,20 +1,19 @@
 import { detailOf, errorOf, LockOptionsError, type MessagePart } from './errors/index.js';
 
-/** The outcome of importing a package: its exports, or the error. */
 export type Imported = { readonly names: object } | { readonly failure: unknown };
 
 /** An optional peer dependency, which is loaded on demand. */
 export interface OptionalPackage {
   readonly name: string;
-  /** The name of one export, used to check that the right module was loaded. */
+  /** One export, which shows that the right module was loaded. */
   readonly exports: string;
   readonly load: () => Promise<Imported>;
   readonly minimum?: MinimumVersion | undefined;
 }
 
 /**
- * The oldest supported version of a package. `package.json` accepts every version of an optional peer, because a range
- * would also block the installation in an application that uses the package for something else.
+ * Checked at run time, because a range in `package.json` would also block the installation in an application that uses
+ * the package for something else.
  */
 interface MinimumVersion {
   readonly version: string;
@@ -22,12 +21,7 @@ interface MinimumVersion {
   readonly exports: string;
 }
 
-/**
- * Declares an optional peer dependency.
- *
- * @param exports the name of one export of the package
- * @param load imports the package inside a `try`, so that a bundler ignores it if it is missing
- */
+/** @param load imports the package inside a `try`, so that a bundler ignores it if it is missing */
 export function optionalPackage(
   name: string,
   exports: string,
@@ -43,12 +37,9 @@ export function optionalPackage(
 }
 
 /**
- * Loads the first of `candidates` that is installed in a supported version. If there is none, returns the error for the
- * caller to throw.
+ * Loads the first candidate that is installed in a supported version, or returns an error with `advice`.
  *
- * @param advice the error message for when none is installed
- * @throws LockOptionsError if a candidate is installed but fails to load. The next one might read the user's options
- *   differently.
+ * @throws LockOptionsError if an installed candidate fails to load. The next one might read the options differently.
  */
 export async function findPackage(
   callSite: string,
@@ -81,11 +72,6 @@ export async function findPackage(
   return errorOf(LockOptionsError, [`${callSite}: `, problem].flat(), failures[0]);
 }
 
-/**
- * Loads a required package.
- *
- * @param advice the error message for when the package is not installed
- */
 export async function loadPackage<Names extends object>(
   callSite: string,
   wanted: OptionalPackage,
@@ -97,8 +83,8 @@ export async function loadPackage<Names extends object>(
 }
 
 /**
- * Returns whether the package itself is missing, as opposed to a module that it requires. Node, Yarn Plug'n'Play and
- * bundlers agree on the error codes, but not on the messages. The error of Vite's stub has no code.
+ * Whether the package itself is missing, and not a module that it requires. Node, Yarn Plug'n'Play and bundlers agree
+ * on the error codes, but not on the messages. The error of Vite's stub has no code.
  */
 function isMissing(name: string, error: unknown): boolean {
   if (detailOf(error).startsWith(`Could not resolve "${name}" imported by`)) return true;
@@ -107,7 +93,6 @@ function isMissing(name: string, error: unknown): boolean {
   return (code === 'ERR_MODULE_NOT_FOUND' || code === 'MODULE_NOT_FOUND') && !hasRun;
 }
 
-/** The cause keeps the further lines, such as Node's require stack. */
 function firstLineOf(error: unknown): string {
   return detailOf(error).replace(/\n.*/s, '');
 }

@@ -1,7 +1,7 @@
 import { examine } from '../utils/plain-data.js';
 import { func, optionError } from './options/rules.js';
 
-/** The default of `maxSize`: the largest result that is stored, in bytes. */
+/** In bytes. */
 export const DEFAULT_MAX_SIZE = 1_000_000;
 
 /**
@@ -19,19 +19,12 @@ export interface ResultCodec<T = unknown> {
 
 const converter = func('a function, because serialize and deserialize are set together');
 
-/** @throws LockOptionsError unless both functions are set, or neither */
 export function checkCodec({ serialize, deserialize }: ResultCodec, callSite: string): void {
   if (serialize === undefined && deserialize === undefined) return;
   converter(serialize, 'serialize', callSite);
   converter(deserialize, 'deserialize', callSite);
 }
 
-/**
- * Returns the data to store for a result.
- *
- * @throws LockOptionsError if it is not plain data, or if `serialize` returns nothing
- * @throws RangeError if it exceeds `maxSize`
- */
 export async function toData(
   result: unknown,
   { serialize }: ResultCodec,
@@ -43,7 +36,6 @@ export async function toData(
   return checkData(data, serialize ? 'serialize(result)' : 'result', callSite, maxSize);
 }
 
-/** Returns `data`, or throws as {@link toData} does. */
 export function checkData(data: unknown, path: string, callSite: string, maxSize: number): unknown {
   const { size, nonData: problem } = examine(data, path, maxSize);
   checkSize(size, maxSize);
@@ -54,16 +46,11 @@ export function checkData(data: unknown, path: string, callSite: string, maxSize
   );
 }
 
-/** @throws RangeError if an outcome, of which `size` bytes have been counted, is too large to be stored */
 export function checkSize(size: number, maxSize: number): void {
   if (size > maxSize) throw new RangeError(`it has at least ${size} bytes, but maxSize is ${maxSize}`);
 }
 
-/**
- * Returns the result for stored data.
- *
- * @throws LockOptionsError if `deserialize` returns nothing. The record is intact, so a corrected function replays it
- */
+/** Returns the result for stored data. If that fails, the record stays intact for a corrected `deserialize`. */
 export async function fromData(data: unknown, { deserialize }: ResultCodec): Promise<unknown> {
   const result = deserialize ? await deserialize(data) : data;
   refuseMissingReturn('deserialize', data, result, 'A repeated call');

@@ -4,14 +4,11 @@ import { brandOf, LockErrorCode, LockException, PlainLockError, type LockError }
 export class LockContendedError extends LockException {
   readonly code = LockErrorCode.Contended;
   /**
-   * The suggested delay before a retry, in whole seconds; sent as `Retry-After`. For a lock with `minHold`, it
-   * estimates the rest of that time. Otherwise it is 1, because the holder may release at any moment.
-   *
-   * Another instance estimates it from the holder's lease and its own `minHold`, so use the same `minHold` wherever the
-   * key is locked. The estimate can be too short while the method is still running.
+   * The suggested delay before a retry, in seconds; sent as `Retry-After`. It is 1, or an estimate of the rest of
+   * `minHold`. Another instance estimates from its own `minHold`, so use the same one wherever the key is locked.
    */
   override readonly retryAfter: number;
-  /** The label of the process that holds the lock, if the store reports it. */
+  /** The label of the holding process, if the store reports it. */
   readonly holder: string | undefined;
   /** The time spent waiting, in milliseconds. */
   readonly waited: number;
@@ -26,7 +23,7 @@ export class LockContendedError extends LockException {
     readonly key: string;
     readonly holder?: string | undefined;
     readonly waited: number;
-    /** The `maxWaiters` limit, if the call was rejected without waiting because the local queue was full. */
+    /** The limit, if the call was refused because the local queue was full. */
     readonly maxWaiters?: number | undefined;
     /** The time for which the key is expected to stay taken, in ms. */
     readonly retryIn?: number | undefined;
@@ -46,16 +43,10 @@ export class LockContendedError extends LockException {
   }
 }
 
-/**
- * The store did not respond or returned an error, so the state of the key is unknown. `cause` holds the underlying
- * error. HTTP status 503.
- *
- * A call can get its turn just before `wait` ends, and have no reply yet. It fails with `LockContendedError` instead if
- * its key was known to be taken, and the store has been replying promptly.
- */
+/** The store did not respond, or returned the error in `cause`, so the state of the key is unknown. HTTP status 503. */
 export class LockUnavailableError extends LockException {
   readonly code = LockErrorCode.Unavailable;
-  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  /** The delay before a retry, in seconds; sent as `Retry-After`. */
   override readonly retryAfter = 1;
 
   constructor(
@@ -63,7 +54,7 @@ export class LockUnavailableError extends LockException {
     options: {
       readonly key?: string | undefined;
       readonly cause?: unknown;
-      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
+      /** Whether a retry can succeed. Default `true`. */
       readonly retryable?: boolean;
     } = {},
   ) {
@@ -76,14 +67,14 @@ export class LockUnavailableError extends LockException {
 }
 
 /**
- * A store failed: it could not be reached, refused a request or sent an unexpected reply. It prevents the application
- * from starting. Afterwards, callers receive a {@link LockUnavailableError} with this error as its `cause`.
+ * A store could not be reached, refused a request or sent an unexpected reply. It fails the start-up, and later is the
+ * `cause` of a {@link LockUnavailableError}.
  */
 export class LockStoreError extends PlainLockError {
   readonly code = LockErrorCode.Store;
   /** Whether a retry can succeed without a change to the configuration. */
   readonly retryable: boolean;
-  /** Whether an acquisition failed before anything was sent to the server, so that it needs no clean-up. */
+  /** Whether an acquisition failed before anything was sent, and so needs no clean-up. */
   readonly unsent: boolean;
 
   constructor(
@@ -91,7 +82,7 @@ export class LockStoreError extends PlainLockError {
     options: {
       readonly key?: string | undefined;
       readonly cause?: unknown;
-      /** `false` if a retry cannot succeed until the configuration is changed. Default `true`. */
+      /** Whether a retry can succeed. Default `true`. */
       readonly retryable?: boolean;
       /** Default `false`. */
       readonly unsent?: boolean;
@@ -104,10 +95,8 @@ export class LockStoreError extends PlainLockError {
 }
 
 /**
- * The lock ended before its holder released it, so another owner may now hold the key.
- *
- * `lock.throwIfLost()` throws it, and it is the `reason` of `lock.signal`. If the renewals have failed, `cause` is the
- * store's last error. A call with several keys, or a reentrant one, can fail with it before its callback runs.
+ * The lock ended before its holder released it, so another owner may hold the key. `cause` is the error of the last
+ * failed renewal, if any. A call with several keys, or a reentrant one, can fail with it before its callback runs.
  */
 export class LockLostError extends PlainLockError {
   readonly code = LockErrorCode.Lost;
@@ -132,24 +121,20 @@ export class LockLostError extends PlainLockError {
 }
 
 /**
- * The key is invalid, has more than 2,048 characters or could not be derived from the arguments, or a call has more
- * than 1,000 keys. Nothing was locked, and the callback did not run.
- *
- * A route responds to an error in its own key with 400, and logs the reason the first time, in case the template has a
- * mistake.
+ * A key is invalid, exceeds a limit or could not be derived from the arguments. The callback did not run. A route
+ * responds to an error in its own key with 400, and logs the reason the first time.
  */
 export class LockKeyError extends PlainLockError {
   readonly code = LockErrorCode.Key;
 }
 
 /**
- * A call waited until `wait` expired for a key that its own async call chain holds, or that its caller's transaction
- * keeps. Or a reentrant call tried to upgrade a shared lock.
+ * A call timed out on a key that its own async call chain or its caller's transaction holds, or tried to upgrade a
+ * shared lock.
  */
 export class LockReentrancyError extends PlainLockError {
   readonly code = LockErrorCode.Reentrancy;
 
-  /** @param obstacle what has the key: a running call, a shared lock that was to be upgraded, or a transaction */
   constructor(key: string, obstacle: 'holder' | 'shared' | 'transaction' = 'holder') {
     const advice = {
       holder:
@@ -162,9 +147,7 @@ export class LockReentrancyError extends PlainLockError {
   }
 }
 
-/**
- * An option or an argument is invalid, or an API was misused. The message names the value, the call site and the fix.
- */
+/** An option or an argument is invalid, or an API was misused. The message gives the fix. */
 export class LockOptionsError extends PlainLockError {
   readonly code = LockErrorCode.Options;
   /** Always `false`. When a store throws this error, all waiting callers fail immediately. */
@@ -178,7 +161,7 @@ export class LockOptionsError extends PlainLockError {
 /** The application has closed, or is shutting down and the call has outlasted `shutdownTimeout`. HTTP status 503. */
 export class LockShutdownError extends LockException {
   readonly code = LockErrorCode.Shutdown;
-  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  /** The delay before a retry, in seconds; sent as `Retry-After`. */
   override readonly retryAfter = 1;
 
   constructor(key?: string) {
@@ -188,10 +171,8 @@ export class LockShutdownError extends LockException {
 }
 
 /**
- * The resource rejected the fencing token, usually because a later holder has read the resource. Nothing was
- * written. HTTP status 409.
- *
- * The other causes are a write without a preceding `read()`, and a missing row. `detail` says which it was.
+ * The resource rejected the fencing token, usually because a later holder has read it. Nothing was written. `detail`
+ * gives the cause. HTTP status 409.
  */
 export class LockFencedError extends LockException {
   readonly code = LockErrorCode.Fenced;
@@ -207,7 +188,7 @@ export class LockFencedError extends LockException {
   }
 }
 
-/** The fencing headers of a request are missing or do not contain a valid token. HTTP status 400. */
+/** The fencing headers of a request are missing or invalid. HTTP status 400. */
 export class FencingHeaderError extends LockException {
   readonly code = LockErrorCode.FencingHeader;
 
@@ -234,9 +215,8 @@ export interface LockErrorsByCode {
 }
 
 /**
- * Returns whether `error` was thrown by this package and, if `code` is given, whether it has that code. Unlike
- * `instanceof`, it also recognizes errors from another copy of the package. Another error with the same `code` does not
- * match.
+ * Returns whether `error` was thrown by this package, with `code` if that is given. Unlike `instanceof`, it also
+ * recognizes errors from another copy of the package.
  */
 export function isLockError(error: unknown): error is LockError;
 export function isLockError<C extends LockErrorCode>(error: unknown, code: C): error is LockErrorsByCode[C];
@@ -245,15 +225,14 @@ export function isLockError(error: unknown, code?: LockErrorCode): error is Lock
 }
 
 /**
- * Another call with the same idempotency key is in flight, and did not complete within `wait`, or `maxWaiters` calls
- * are already waiting for it. HTTP status 409.
+ * Another call with the same idempotency key is still in flight after `wait`, or `maxWaiters` was reached. HTTP status
+ * 409.
  */
 export class IdempotencyConflictError extends LockException {
   readonly code = LockErrorCode.IdempotencyConflict;
-  /** The number of seconds to wait before a retry. Sent as the `Retry-After` header. */
+  /** The delay before a retry, in seconds; sent as `Retry-After`. */
   override readonly retryAfter = 1;
 
-  /** @param maxWaiters the limit, if the call was rejected because the local queue was full */
   constructor(key: string, waited: number, maxWaiters?: number) {
     const inFlight = `another call with the idempotency key "${key}" is in flight`;
     super(
@@ -271,7 +250,6 @@ export class IdempotencyConflictError extends LockException {
 export class IdempotencyMismatchError extends LockException {
   readonly code = LockErrorCode.IdempotencyMismatch;
 
-  /** @param difference the part of the request that differs */
   constructor(key: string, difference = 'payload') {
     super(
       422,

@@ -1,9 +1,7 @@
 import { HttpException } from '@nestjs/common';
 import { printable } from '../../utils/printable.js';
 
-/**
- * The stable error codes. Check them with `isLockError()`, because an application's own error can have the same `code`.
- */
+/** The stable error codes. Check them with `isLockError()`, because another error can have the same `code`. */
 export const LockErrorCode = {
   Contended: 'LOCK_CONTENDED',
   Unavailable: 'LOCK_UNAVAILABLE',
@@ -22,23 +20,19 @@ export const LockErrorCode = {
 
 export type LockErrorCode = (typeof LockErrorCode)[keyof typeof LockErrorCode];
 
-/** An error of this package: either a {@link LockException} or a plain `Error`. `isLockError()` recognizes both. */
+/** An error of this package: a {@link LockException} or a plain `Error`. */
 export interface LockError extends Error {
   readonly code: LockErrorCode;
   /** The key that the error concerns, if any. */
   readonly key: string | undefined;
 }
 
-/**
- * Marks the errors of this package with their kind. The symbol is global, so that other copies of the package recognize
- * them.
- */
+/** A global symbol, so that other copies of the package recognize these errors. */
 const BRAND = Symbol.for('nestjs-distributed-lock:error');
 
 /**
- * The base class of the errors that a correct application can expect, such as contention or an outage. It is an
- * `HttpException`, and its `message` and response are safe to send to a client. {@link detail}, `stack` and
- * `toString()` are for logs.
+ * The base class of the errors that a correct application can expect, such as contention. Its `message` and response
+ * are safe to send to a client. {@link detail}, `stack` and `toString()` are for logs.
  */
 export abstract class LockException extends HttpException implements LockError {
   abstract readonly code: LockErrorCode;
@@ -46,10 +40,7 @@ export abstract class LockException extends HttpException implements LockError {
   readonly key: string | undefined;
   /** The suggested delay before a retry, in whole seconds, or `undefined` if a retry cannot help. */
   readonly retryAfter: number | undefined;
-  /**
-   * The description for the developer. It can contain the key, the holder and the address of the store. Control
-   * characters are escaped.
-   */
+  /** The description for the log. It can contain the key, the holder and the address of the store. */
   declare readonly detail: string;
 
   protected constructor(
@@ -69,11 +60,10 @@ export abstract class LockException extends HttpException implements LockError {
   }
 
   /**
-   * The fields that are safe to send besides the message. GraphQL servers add them to the error in their response.
+   * The fields that GraphQL servers add to the error in their response.
    *
-   * From version 14.2, `@nestjs/apollo` adds `status`, and replaces the `code` of a 423 with `INTERNAL_SERVER_ERROR`.
-   * To keep the code, set `autoTransformHttpErrors: false` in `GraphQLModule`, which also applies to your own
-   * exceptions.
+   * From version 14.2, `@nestjs/apollo` replaces the `code` of a 423 with `INTERNAL_SERVER_ERROR`, unless
+   * `GraphQLModule` has `autoTransformHttpErrors: false`, which also affects your own exceptions.
    */
   get extensions(): { readonly code: LockErrorCode; readonly retryAfter?: number } {
     const { code, retryAfter } = this;
@@ -85,10 +75,7 @@ export abstract class LockException extends HttpException implements LockError {
   }
 }
 
-/**
- * The base class of the errors that need a developer's attention. They have no status, so Nest logs them and responds
- * with 500.
- */
+/** The base class of programming errors. They have no status, so Nest logs them and responds with 500. */
 export abstract class PlainLockError extends Error implements LockError {
   abstract readonly code: LockErrorCode;
   /** The key that the error concerns, if any. */
@@ -105,7 +92,6 @@ export abstract class PlainLockError extends Error implements LockError {
 Object.defineProperty(LockException.prototype, BRAND, { value: 'exception' });
 Object.defineProperty(PlainLockError.prototype, BRAND, { value: 'plain' });
 
-/** Returns the kind of an error of this package, or `undefined` for any other value. */
 export function brandOf(error: unknown): 'exception' | 'plain' | undefined {
   const brand = (error as { [BRAND]?: unknown } | null | undefined)?.[BRAND];
   return brand === 'exception' || brand === 'plain' ? brand : undefined;
@@ -115,13 +101,10 @@ export function isLockException(error: unknown): error is LockException {
   return brandOf(error) === 'exception';
 }
 
-/** Limits the search through an error's causes, which can form a cycle. */
+/** Causes can form a cycle. */
 const MAX_CAUSES = 5;
 
-/**
- * Returns the description of any error for a log or another error's message. It includes the errors that another
- * library has wrapped, because the server's reason is often only there.
- */
+/** Describes any error, including those that it wraps, because the server's reason is often only there. */
 export function detailOf(error: unknown, depth = 0): string {
   if (isLockException(error)) return error.detail;
   if (!isError(error)) return String(error);
@@ -141,21 +124,16 @@ function isError(value: unknown): value is Error {
   return value instanceof Error || Error.isError(value);
 }
 
-/** Whether a retry can succeed after a store has thrown `error`. A store denies that with `retryable: false`. */
 export function isRetryable(error: unknown): boolean {
   const { retryable = true } = Object(error) as { retryable?: boolean };
   return retryable;
 }
 
-/** Whether a store has declared, with `unsent: true`, that its failed request never reached the server. */
 export function isUnsent(error: unknown): boolean {
   return (Object(error) as { unsent?: unknown }).unsent === true;
 }
 
-/**
- * Returns the first error code in a chain of causes, such as `ECONNREFUSED` or `57P01`. Unlike a message, a code cannot
- * reveal a key or an address.
- */
+/** Returns the first code among the causes, such as `57P01`. Unlike a message, it reveals no key or address. */
 export function codeOf(cause: unknown): string | undefined {
   let error = cause;
   for (let depth = 0; depth < MAX_CAUSES && typeof error === 'object' && error !== null; depth += 1) {

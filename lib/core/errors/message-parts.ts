@@ -5,7 +5,6 @@ export interface Remedy {
   readonly text: string;
 }
 
-/** A part of an error's message: plain text, such as what is wrong, or a remedy. */
 export type MessagePart = string | Remedy;
 
 export const OR_PASS_CLIENT: Remedy = { kind: 'alternative', text: ', or pass a client' };
@@ -14,7 +13,6 @@ export const OR_PASS_POOL: Remedy = { kind: 'alternative', text: ', or pass a po
 /** Kept beside the errors, so that neither their public types nor the logs show the parts. */
 const partsByError = new WeakMap<object, readonly MessagePart[]>();
 
-/** Creates an error whose message joins `parts`, and keeps them for {@link partsOf}. */
 export function errorOf<E extends Error, Rest extends unknown[]>(
   ErrorClass: new (message: string, ...rest: Rest) => E,
   parts: readonly MessagePart[],
@@ -25,7 +23,6 @@ export function errorOf<E extends Error, Rest extends unknown[]>(
   return error;
 }
 
-/** Returns the parts of an error's message, or `undefined` unless one of them is a {@link Remedy}. */
 export function partsOf(error: unknown): readonly MessagePart[] | undefined {
   return partsByError.get(error as object);
 }
