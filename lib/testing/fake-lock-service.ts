@@ -7,16 +7,10 @@ import { testLocks } from './test-locks.js';
 const CORRECTNESS_GUARANTEES = { reach: 'network', survivesFailover: true } as const;
 
 /**
- * Creates a `LockService` for unit tests, without Nest. Locks are real but kept in memory: keys and options are
- * validated, and a second call for a held key waits or fails. It needs no closing and does not keep the process alive.
+ * Creates a real `LockService` in memory, for unit tests without Nest. It needs no closing.
  *
  * @param options the options of `LockModule.forRoot()`, or `testLocks().options`. Without `store` or `stores`, a lock
  * can name any store, and each satisfies `guarantee: 'correctness'`
- * @throws LockOptionsError when an option is invalid
- * @example
- * ```ts
- * const service = new OrderService(repository, fakeLockService());
- * ```
  */
 export function fakeLockService(options: LockModuleOptions = {}): LockService {
   const { clock } = options;

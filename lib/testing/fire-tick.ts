@@ -11,21 +11,14 @@ import { show } from '../utils/show.js';
 const CALL_SITE = 'fireTick()';
 
 /**
- * Runs one tick of a job as the scheduler would at that time, whatever the time is now. The tick is claimed, so it runs
- * once among the objects that share a store, and the method finds it in `currentTick()`. Retries follow without their
- * delay, and missed ticks are not caught up on. The same holds for each `runJob()` that the method calls, as with
- * `@DispatchJobs()`.
+ * Runs one tick of a job, or of a method with `@DispatchJobs()`, as the scheduler would at `scheduledAt`. Retries
+ * follow without their delay, and missed ticks are not caught up on.
  *
- * The ticks of a durable job run only in order, so a test of an earlier tick needs a new store, or a reset.
+ * A tick runs once in a store, and those of a durable job only in order. To repeat one or go back, reset the store.
  *
  * @param instance a provider of an application, or a result of `withTestLocks()`
  * @returns the method's result, or `undefined` if the tick was skipped
  * @throws the error of the last attempt
- * @throws LockOptionsError if the method has no job decorator
- * @example
- * ```ts
- * await fireTick(app.get(Settlement), 'settle', new Date('2030-01-01T03:00:00Z'));
- * ```
  */
 export async function fireTick<Name extends string, T extends Record<Name, () => unknown>>(
   instance: T,

@@ -4,10 +4,7 @@ import { endOfTurn } from '../utils/end-of-turn.js';
 
 /** A clock that advances only when the test calls `advance()`. */
 export interface ManualClock extends Clock {
-  /**
-   * Advances by a duration, and runs the due timers in order. Promises that a timer resolves settle before the next
-   * timer runs.
-   */
+  /** Advances by a duration, and runs the due timers in order, letting promises settle after each. */
   advance(by: Duration): Promise<void>;
   /** The number of pending timers. */
   readonly timers: number;
@@ -19,27 +16,16 @@ interface Alarm {
 }
 
 /**
- * Creates a clock for unit tests, so that the test decides when leases expire, waits time out and renewals run.
+ * Creates a clock for `testLocks()` or `fakeLockService()`, so that the test decides when leases expire, waits time out
+ * and renewals run. It affects neither `shutdownTimeout` nor the scheduled time of a job. For idempotency, use `{
+ * ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
  *
- * Pass it to `testLocks()` or `fakeLockService()`. Jobs and leader elections then use it too. It affects neither
- * `shutdownTimeout` nor the scheduled time of a job, which follows `Date`. For idempotency, use the options
- * `{ ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
- *
- * A test runner's fake timers can be on at the same time, and `app.close()` returns without advancing them once the
- * last call has ended. With a real server, call `useRealTimers()` first, because fake timers would time out the
- * requests and hold back the retries. With Sinon or `node:test`, import this package before you enable fake timers, or
- * `init()` hangs if there is a leader.
- *
- * @example
- * ```ts
- * const clock = manualClock();
- * const store = memoryStore({ singleProcess: true, clock });
- * await clock.advance(30_000); // 30 s leases that were not renewed have expired
- * ```
+ * A runner's fake timers can be on too. With a real server, call `useRealTimers()` before `app.close()`. With Sinon or
+ * `node:test`, import this package before you enable them, or `init()` hangs if there is a leader.
  */
 export function manualClock(): ManualClock {
   let now = 0;
-  // A Set keeps insertion order, so timers with the same due time run in the order in which they were set.
+  // Insertion order decides between timers with the same due time.
   const alarms = new Set<Alarm>();
 
   const nextBefore = (end: number): Alarm | undefined => {

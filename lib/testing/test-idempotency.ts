@@ -4,32 +4,17 @@ import { memoryRecords } from '../stores/memory/index.js';
 
 /** The `IdempotencyModule` options for a module under test. Spread them to add or replace options. */
 export interface TestIdempotency extends IdempotencyModuleOptions {
-  /**
-   * Forgets every record, so that the next call with any key runs. A call that is still running no longer blocks its
-   * key, and its result is not replayed to later calls. Call it after each test.
-   */
+  /** Forgets every record, even those of running calls, so that the next call with any key runs. */
   readonly reset: () => void;
 }
 
 /**
- * Returns the `IdempotencyModule` options for a module under test. Records are kept in memory. A test can call a
- * handler whose key comes from the request, such as one with `header()`: the handler then runs without a record.
- * Requests are served as in production.
+ * Returns the `IdempotencyModule` options for a test, with one record store in memory. For named stores, replace
+ * `records`: `reset()` covers them all. A direct call of a handler whose key comes from the request runs without a
+ * record.
  *
- * The options have a single record store. If a method names another, replace `records` with
- * `{ default: memoryRecords(…), archive: memoryRecords(…) }`. `reset()` covers all of them. Applications that are given
- * the same store share its records until the last of them closes.
- *
- * A mock, such as one from `createMock()`, cannot be stored as a result, so a test of a replay must mock plain data.
- * Under Jest, a date in a replayed result is not an `instanceof Date`, because Node.js creates it outside Jest's
- * sandbox. `expect.any(Date)` therefore fails, but `toEqual()` with a date passes.
- *
- * @example
- * ```ts
- * const idempotency = testIdempotency();
- * Test.createTestingModule({ imports: [IdempotencyModule.forRoot(idempotency)], controllers: [OrdersController] });
- * afterEach(() => idempotency.reset());
- * ```
+ * A mock cannot be stored as a result, so a test of a replay needs plain data. Under Jest, a replayed date is created
+ * outside the sandbox, so compare it with `toEqual()`, not with `expect.any(Date)`.
  */
 export function testIdempotency(): TestIdempotency {
   // Random, because a store on a server still has the records of earlier runs and of other spec files.

@@ -26,10 +26,8 @@ export interface TestLocksOptions {
   /** The time source, such as a {@link manualClock}. Default: the monotonic clock of the process. */
   readonly clock?: Clock;
   /**
-   * The guarantees that the store reports, for code that requires `guarantee: 'correctness'`. Default: those of a
-   * memory store.
-   *
-   * To satisfy `'correctness'`, pass `{ reach: 'network', survivesFailover: true }`.
+   * The guarantees that the store reports. For `guarantee: 'correctness'`, pass `{ reach: 'network', survivesFailover:
+   * true }`. Default: those of a memory store.
    */
   readonly guarantees?: Partial<StoreGuarantees>;
 }
@@ -40,7 +38,7 @@ export interface TestModuleOptions {
   readonly clock?: Clock;
   /** Zero, so that a failed test does not wait for its own locks at shutdown. */
   readonly shutdownTimeout: 0;
-  /** Local hand-off is disabled, so that every acquisition reaches the store, where the test can observe it. */
+  /** No hand-off, so that every acquisition reaches the store, where the test can observe it. */
   readonly handOff: { readonly max: 0 };
 }
 
@@ -53,10 +51,10 @@ export interface TakenLock {
   readonly fencingToken: bigint;
 }
 
-/** A simulated owner that holds a key until the test releases it. Disposable: `using rival = locks.contend(key)`. */
+/** A simulated owner that holds a key until the test releases or disposes of it. */
 export interface Rival extends Disposable {
   readonly key: string;
-  /** Resolves when the code under test first finds the key held by this rival, and either fails or starts to wait. */
+  /** Resolves when the code under test first finds the key held by this rival. */
   met(): Promise<void>;
   /** Releases the key to the next waiter. Later calls have no effect. */
   release(): void;
@@ -64,31 +62,16 @@ export interface Rival extends Disposable {
 
 /** The options of a simulated outage. */
 export interface OutageOptions {
-  /**
-   * Whether calls retry until their `wait` expires, as in a real outage, instead of failing at once. Default `false`.
-   */
+  /** Whether calls retry until their `wait` ends, as in a real outage, or fail at once. Default `false`. */
   readonly retry?: boolean;
 }
 
 /**
- * Creates an in-memory store that a unit or e2e test controls. Modules that share its {@link TestLocks.options} contend
- * with each other as separate processes would. Works with any test runner.
+ * Creates an in-memory store that a test controls. Modules that share its {@link TestLocks.options} contend like
+ * separate processes.
  *
- * Closing one of those modules does not affect the others. To name one, use
- * `{ ...locks.options, instance: 'other:1' }`.
- *
- * The options have a single store. For locks with `store: 'archive'`, create `archive` with a second `testLocks()`, and
- * give it the same `clock` if there is one. Then remove `store` from the options, and add
- * `stores: { default: locks.options.store, archive: archive.options.store }`. Each has its own `reset()`.
- *
- * @example
- * ```ts
- * const locks = testLocks();
- * // LockModule.forRoot(locks.options)
- * const rival = locks.contend('order:1'); // another owner holds the key
- * locks.lose('order:2'); // the holder loses its lock
- * locks.unavailable(); // the store stops responding
- * ```
+ * For named stores, create a `testLocks()` for each, with the same `clock`, and replace `store` in the options with
+ * `stores: { default: locks.options.store, archive: archive.options.store }`.
  */
 export function testLocks(options?: TestLocksOptions): TestLocks {
   return new TestLocks(options);
@@ -102,7 +85,7 @@ export class TestLocks {
   readonly #memory: MemoryStore;
   readonly #store: TestStore;
   readonly #rivals = new Map<string, MeetableRival>();
-  /** The holds that the code under test has been granted since the last reset, by owner. */
+  /** The holds of the code under test since the last reset, by owner. */
   readonly #holds = new Map<string, StoreHold>();
   #taken: TakenLock[] = [];
 
@@ -125,7 +108,7 @@ export class TestLocks {
     return this.#memory.inspectSync(canonicalKey(key)) !== undefined;
   }
 
-  /** Returns the current holder of the key (a module's `instance` or a rival's name), or `undefined` if it is free. */
+  /** Returns the holder of the key: a module's `instance` or a rival's name. */
   holder(key: string): string | undefined {
     return this.#memory.inspectSync(canonicalKey(key))?.label;
   }
@@ -135,12 +118,7 @@ export class TestLocks {
     return this.#taken;
   }
 
-  /**
-   * Acquires the key as another owner, so that calls for it wait or fail until the rival is released.
-   *
-   * @param holder the holder name that the code under test sees. Default: `somebody else`
-   * @throws Error when the key is already held
-   */
+  /** Acquires a free key as another owner, named `holder`, so that calls for it wait or fail until its release. */
   contend(key: string, holder = 'somebody else'): Rival {
     key = canonicalKey(checkKey(key, 'contend()'));
     const before = this.holder(key);
@@ -157,12 +135,7 @@ export class TestLocks {
     return rival;
   }
 
-  /**
-   * Takes the lock from every holder of the key: `held` becomes false, `signal` aborts and `lost` is emitted. The key
-   * goes to the next waiter.
-   *
-   * @throws Error when the code under test does not hold it
-   */
+  /** Makes every holder of the key lose its lock. Throws unless the code under test holds it. */
   lose(key: string): void {
     const now = this.#memory.inspectSync(canonicalKey(key));
     const holds = holdersOf(now).flatMap(({ owner = '' }) => this.#holds.get(owner) ?? []);
@@ -175,10 +148,7 @@ export class TestLocks {
     this.#revoke(holds, 'the test has taken the lock away');
   }
 
-  /**
-   * Simulates an outage: acquisitions (including those that are waiting), renewals and releases fail until {@link
-   * available} is called.
-   */
+  /** Simulates an outage: acquisitions, even waiting ones, renewals and releases fail until {@link available}. */
   unavailable(options: OutageOptions = {}): void {
     const shape = { callSite: 'unavailable()', example: '{ retry: true }' };
     this.#store.beginOutage(readOptions(shape, { retry: rules.optional(rules.bool) }, options));
@@ -190,12 +160,9 @@ export class TestLocks {
   }
 
   /**
-   * Frees every key (even one kept by `minHold`), ends any outage and clears {@link taken}. Call it after each test.
-   * Holders lose their locks, as with {@link lose}. A call that is still waiting gets its key, and a leader campaigns
-   * again.
-   *
-   * A leader logs the loss as an error, and appears in {@link taken} when it is elected again. After a simulated
-   * outage, it first pauses for a third of its `ttl`, so give a test of a leader its own application.
+   * Frees every key, even one kept by `minHold`, ends any outage and clears {@link taken}. Holders lose their locks,
+   * and waiting calls get theirs. A leader logs its loss and campaigns again, after an outage only a third of `ttl`
+   * later, so give a test of a leader its own application.
    */
   reset(): void {
     const holds = [...this.#holds.values()];
@@ -220,9 +187,7 @@ export class TestLocks {
   }
 }
 
-/** Receives the outcome of each acquisition by the code under test. */
 interface StoreObserver {
-  /** Called when the requested key is held by another owner. */
   onRefused(key: string): void;
   onGranted(hold: StoreHold, label: string): void;
 }
@@ -292,7 +257,6 @@ class TestStore implements LockStore {
     this.observer.onGranted(hold, label);
   }
 
-  /** Runs `work`, or rejects during an outage. */
   async #ifAvailable<T>(work: () => Promise<T>): Promise<T> {
     this.#outage.signal.throwIfAborted();
     return work();
@@ -300,11 +264,9 @@ class TestStore implements LockStore {
 }
 
 interface MeetableRival extends Rival {
-  /** Resolves the promise that `met()` returns. */
   meet(): void;
 }
 
-/** @param onReleased called once, before the key is free */
 function rivalFor(key: string, label: string, memory: MemoryStore, onReleased: () => void): MeetableRival {
   const owner = ownerToken();
   const { promise: met, resolve: meet }: PromiseWithResolvers<void> = Promise.withResolvers();

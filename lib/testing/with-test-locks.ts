@@ -17,18 +17,11 @@ import { fakeLockService } from './fake-lock-service.js';
 import { testIdempotency } from './test-idempotency.js';
 
 /**
- * Makes the decorated methods of an object work when Nest has not created it. Its `@Idempotent` methods get records of
- * their own, with the options of {@link testIdempotency} and the clock of `locks`. They can name any record store.
+ * Makes the decorated methods of an object from `new` work, and returns that object. Its `@Idempotent` methods get
+ * their own records in memory, and can name any record store.
  *
- * @param instance an object created with `new`; it is modified and returned
  * @param locks the service to lock with; objects that share one exclude each other. If the object also injects a
  * `LockService`, pass that one, or its `current()` does not see these locks. Default: a new {@link fakeLockService}
- * @throws LockOptionsError when no method of the object has `@DistributedLock`, `@Idempotent` or a job decorator
- * @example
- * ```ts
- * const orders = withTestLocks(new OrderService(repository));
- * await orders.pay(7);
- * ```
  */
 export function withTestLocks<T extends object>(instance: T, locks: LockService = fakeLockService()): T {
   if (!hasDecoratedMethod(instance)) {

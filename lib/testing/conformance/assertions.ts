@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import type { StoreInspection } from '../../core/contract/index.js';
 import { isLockError, type LockErrorCode, type LockErrorsByCode } from '../../core/errors/index.js';
 
-/** Asserts that an inspection reports the owner or the label, and that each one reported is correct. */
 export function assertHolder(
   seen: StoreInspection | undefined,
   owner: string,
@@ -15,7 +14,6 @@ export function assertHolder(
   assert.equal(seenLabel ?? label, label);
 }
 
-/** Asserts that the promise rejects with a lock error of the given code, and returns the error. */
 export async function rejection<C extends LockErrorCode>(
   promise: Promise<unknown>,
   code: C,

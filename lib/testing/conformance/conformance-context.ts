@@ -13,7 +13,7 @@ import { EngineProcess, LONG_TTL_MS, type ProcessOptions } from './engine-proces
 
 type RequestOptions = Partial<Omit<AcquireRequest, 'key'>>;
 
-/** A tuple for small counts, so that tests can destructure it, and an array otherwise. */
+/** A tuple for small counts, so that tests can destructure it. */
 type Several<T, N extends number> = N extends 2 ? [T, T] : N extends 3 ? [T, T, T] : N extends 4 ? [T, T, T, T] : T[];
 
 interface StartOptions extends ProcessOptions {
@@ -21,7 +21,7 @@ interface StartOptions extends ProcessOptions {
   readonly store?: LockStore;
 }
 
-/** How long a test waits for an expected event. It detects hangs and is not a performance limit. */
+/** Detects hangs, and is not a performance limit. */
 const TIMEOUT_MS = 20_000;
 /** Outlasts a stall of the test's process or of the server on a busy machine. */
 const COMMAND_TIMEOUT_MS = 10_000;
@@ -35,7 +35,6 @@ let keys = 0;
 export class ConformanceContext {
   readonly #cleanUps: (() => unknown)[] = [];
   readonly #timeScale: number;
-  /** The command timeout of the test's stores, in ms. */
   readonly commandTimeout: number;
 
   constructor(
@@ -46,12 +45,12 @@ export class ConformanceContext {
     this.commandTimeout = this.ms(injectsFault ? FAULT_COMMAND_TIMEOUT_MS : COMMAND_TIMEOUT_MS);
   }
 
-  /** A ttl in ms that a test can wait out, and that survives a stall of one second between two renewals. */
+  /** A ttl that a test can wait out, and that survives a stall of one second between two renewals. */
   get shortTtl(): number {
     return this.options.sessionTime ?? this.ms(2_500);
   }
 
-  /** The default ttl in ms. It outlasts the test, so that expiry cannot hide a missing release. */
+  /** Outlasts the test, so that expiry cannot hide a missing release. */
   get longTtl(): number {
     return this.ms(LONG_TTL_MS);
   }
@@ -64,12 +63,10 @@ export class ConformanceContext {
     return sleep(this.ms(duration));
   }
 
-  /** Returns a key that no other test uses. */
   key(): string {
     return `key:${process.pid}:${Date.now().toString(36)}:${(keys += 1)}`;
   }
 
-  /** Prepares a store for direct calls, in which it has to wait like the engine, and closes it after the test. */
   adopt(created: LockStore): LockStore {
     const store = waitingStore(created);
     this.onEnd(() => store.close());
@@ -80,7 +77,6 @@ export class ConformanceContext {
     return this.adopt(await this.options.createStore(this.commandTimeout));
   }
 
-  /** Opens a store, which represents one process. */
   async store(): Promise<LockStore> {
     const store = await this.unopened();
     await store.open();
@@ -91,7 +87,6 @@ export class ConformanceContext {
     return (await Promise.all(Array.from({ length: count }, () => this.store()))) as Several<LockStore, N>;
   }
 
-  /** Starts an engine on its own store. With `open: false` it connects on first use. */
   async process({ open = true, store, ...options }: StartOptions = {}): Promise<EngineProcess> {
     store ??= await this.options.createStore(this.commandTimeout);
     const started = new EngineProcess(store, this.#timeScale, options);
@@ -118,20 +113,17 @@ export class ConformanceContext {
     };
   }
 
-  /** Makes one attempt to acquire the key, without waiting. */
   async attempt(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold | undefined> {
     const result = await store.acquire(this.request(key, options));
     return result.acquired ? result.hold : undefined;
   }
 
-  /** Acquires the key, and fails the test if it is held. */
   async take(store: LockStore, key: string, options?: RequestOptions): Promise<StoreHold> {
     const hold = await this.attempt(store, key, options);
     assert.ok(hold, `"${key.slice(0, 100)}" should have been free`);
     return hold;
   }
 
-  /** Transfers the key of a hold to a new owner. Resolves to `undefined` if the store refuses. */
   async transfer(
     store: LockStore,
     { key, owner: from }: StoreHold,
@@ -140,26 +132,24 @@ export class ConformanceContext {
     return store.transfer?.({ key, from, owner: ownerToken(), label: 'conformance', ttl });
   }
 
-  /** Shortens a lease and waits until it has expired. Acquiring with so short a ttl could fail on a slow machine. */
+  /** Shortens a lease and lets it expire. Acquiring with so short a ttl could fail on a slow machine. */
   async expire(store: LockStore, hold: StoreHold): Promise<StoreHold> {
     await store.renew?.([{ hold, ttl: this.ms(100) }]);
     await this.sleep(200);
     return hold;
   }
 
-  /** Returns whether one attempt acquires the key. A store error counts as `false`. */
   async getsKey(store: LockStore, key: string, options?: RequestOptions): Promise<boolean> {
     return (await this.attempt(store, key, options).catch(() => undefined)) !== undefined;
   }
 
-  /** Returns whether a new owner is refused the key. */
   async isTaken(store: LockStore, key: string): Promise<boolean> {
     const hold = await this.attempt(store, key);
     await hold?.release();
     return hold === undefined;
   }
 
-  /** Starts a waiting acquisition, and resolves when the store reports that it is queued. */
+  /** Resolves when the store reports that the request is queued. */
   async queue(store: LockStore, key: string, options?: RequestOptions): Promise<Queued> {
     const { promise: contended, resolve: onContended }: PromiseWithResolvers<void> = Promise.withResolvers();
     const onStatus: AcquireRequest['onStatus'] = (status) => {
@@ -177,13 +167,12 @@ export class ConformanceContext {
     return queue;
   }
 
-  /** Asserts that the waiters still wait after a wrong grant has had time to arrive. A stall cannot make it fail. */
+  /** Gives a wrong grant time to arrive. A stall cannot make it fail. */
   async stillWaiting(...waiters: readonly Queued[]): Promise<void> {
     await this.sleep(50);
     for (const { outcome } of waiters) assert.equal(outcome, 'waiting');
   }
 
-  /** Awaits the promise, and fails the test with a message that names `what` if it times out. */
   async completes<T>(promise: Promise<T>, what: string, duration = TIMEOUT_MS): Promise<T> {
     const controller = new AbortController();
     const timeout = sleep(this.ms(duration), undefined, { signal: controller.signal }).then(
@@ -197,7 +186,6 @@ export class ConformanceContext {
     }
   }
 
-  /** Polls until the condition is true. */
   async eventually(condition: () => boolean | Promise<boolean>, what: string): Promise<void> {
     const timeout = this.ms(TIMEOUT_MS);
     const deadline = performance.now() + timeout;
@@ -207,7 +195,7 @@ export class ConformanceContext {
     }
   }
 
-  /** Waits until the key has `count` waiters. Resolves at once for a store that does not count them. */
+  /** Resolves at once for a store that does not count its waiters. */
   waiters(store: LockStore, key: string, count: number): Promise<void> {
     return this.eventually(async () => ((await store.inspect(key))?.waiters ?? count) === count, `${count} waiters`);
   }
@@ -244,7 +232,6 @@ export class Queued {
     return result.hold;
   }
 
-  /** Resolves to the hold, or to `undefined` if the wait ends without one. */
   settled(): Promise<StoreHold | undefined> {
     return this.hold().catch(() => undefined);
   }
@@ -261,7 +248,7 @@ export class Queued {
   }
 }
 
-/** Wraps a store so that `acquire()` honours `wait`, by polling if the store leaves waiting to the engine. */
+/** Makes `acquire()` honour `wait`, by polling if the store leaves waiting to the engine. */
 function waitingStore(store: LockStore): LockStore {
   const closing = new AbortController();
   return withMembers(store, {
@@ -281,7 +268,6 @@ function waitingStore(store: LockStore): LockStore {
   });
 }
 
-/** Returns a proxy of the store with `members` overridden. */
 function withMembers(store: LockStore, members: Partial<LockStore>): LockStore {
   return new Proxy(store, {
     get(target, name) {

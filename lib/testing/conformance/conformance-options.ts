@@ -1,8 +1,7 @@
 import type { LockMode, LockStore, RecordStore, StoreGuarantees } from '../../core/contract/index.js';
 
 /**
- * A hook, or the reason why it does not apply to a store. The reason is required, so that no hook is omitted by
- * mistake.
+ * A hook, or the reason why it does not apply, so that none is omitted by mistake.
  *
  * @experimental It can change in any release.
  */
@@ -16,7 +15,7 @@ export type Hook<T> = T | `not applicable: ${string}`;
 export type EndFault = () => Promise<void> | void;
 
 /**
- * Hooks that inject faults into the backend. A fault affects every store, including those created while it lasts.
+ * Hooks that inject faults into the backend. A fault affects every store, even those created while it lasts.
  *
  * @experimental It can change in any release.
  */
@@ -34,8 +33,7 @@ export interface ConformanceHooks {
 }
 
 /**
- * Creates an unopened store with non-default client settings. `timeout` is that of
- * {@link StoreConformance.createStore}. A function passed to `onEnd` runs after the test.
+ * Creates an unopened store with non-default client settings. A function passed to `onEnd` runs after the test.
  *
  * @experimental It can change in any release.
  */
@@ -53,8 +51,7 @@ export interface StoreConformance {
   /**
    * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
    *
-   * @param timeout the command timeout to give the store, in ms. It is 2000 in a test that injects a fault, because
-   * the test waits for requests to time out, and otherwise 10000. Both are multiplied by `timeScale`.
+   * @param timeout the command timeout to give the store, in ms
    */
   createStore(timeout: number): LockStore | Promise<LockStore>;
   /** The expected guarantees. The suite checks that the store both declares and meets them. */
@@ -67,27 +64,15 @@ export interface StoreConformance {
   readonly lists?: boolean;
   /** Creates a store, with default connection timeouts, for an address that refuses connections (ECONNREFUSED). */
   readonly createRefused: Hook<() => LockStore | Promise<LockStore>>;
-  /** The fault injection hooks. Each is implemented or marked as not applicable. */
+  /** The hooks that inject faults. */
   readonly hooks: ConformanceHooks;
-  /**
-   * Named factories for stores on the same backend whose clients return values in other forms: custom parsers, numbers
-   * as strings, rows as arrays.
-   */
+  /** Named factories for stores whose clients return values in other forms, such as numbers as strings. */
   readonly clientSettings: Hook<Readonly<Record<string, CreateWithSettings>>>;
-  /**
-   * `store` omits the tests that run through the engine, which a second client of the same store need not repeat.
-   * Default `all`.
-   */
+  /** `store` omits the tests through the engine, which a store's second client need not repeat. Default `all`. */
   readonly groups?: 'all' | 'store';
-  /**
-   * The factor for every lease, wait and timeout: 1 if the backend supports leases of 100 ms, 20 if it needs whole
-   * seconds and at least two. Default 1.
-   */
+  /** The factor for all durations: 1 if the backend supports leases of 100 ms, 20 if it needs 2 s. Default 1. */
   readonly timeScale?: number;
-  /**
-   * The session timeout in ms, for a store whose sessions do not follow the `ttl` of a lock. Default 2500, times
-   * `timeScale`.
-   */
+  /** The session timeout in ms, if sessions do not follow the `ttl` of a lock. Default 2500, times `timeScale`. */
   readonly sessionTime?: number;
 }
 
@@ -99,15 +84,12 @@ export interface StoreConformance {
 export interface RecordConformance {
   /** Creates an unopened store, always on the same backend. Each represents one process. */
   createStore(): RecordStore;
-  /**
-   * Whether `watch()` delivers notifications. Set it to `false` if the store has no such method, or its server refuses
-   * them. Default `true`.
-   */
+  /** Whether the store has `watch()`, and its server allows notifications. Default `true`. */
   readonly watches?: boolean;
 }
 
 /**
- * The test runner functions that the suite calls. Jest, Vitest and `node:test` are compatible.
+ * The functions of a test runner, such as Jest, Vitest or `node:test`.
  *
  * @experimental It can change in any release.
  */
@@ -120,7 +102,6 @@ export function isApplicable<T>(hook: Hook<T>): hook is T {
   return typeof hook !== 'string';
 }
 
-/** Returns the global `describe` and `test`, as defined by Jest, or by Vitest with `globals: true`. */
 export function globalRunner(): ConformanceRunner {
   const { describe, test } = globalThis as Partial<ConformanceRunner>;
   if (describe === undefined || test === undefined) {

@@ -18,16 +18,13 @@ import type { EngineProcess } from './engine-process.js';
 /** Injects the test's fault, and returns a function that ends it. */
 type InjectFault = () => Promise<() => Promise<void>>;
 
-/**
- * Defines the tests of a group. Each receives a unique key, and an open store or process for every further parameter
- * that it declares.
- */
+/** Each test receives a unique key, and an open store or process for every further parameter that it declares. */
 interface GroupOf<Client> {
   readonly test: (
     name: string,
     body: (context: ConformanceContext, key: string, ...clients: Client[]) => Promise<void>,
   ) => void;
-  /** Defines a test that injects a fault. It is omitted if the store's hook is not applicable. */
+  /** Omitted if the store's hook is not applicable. */
   readonly faultTest: (
     fault: keyof ConformanceHooks,
     name: string,
@@ -35,7 +32,7 @@ interface GroupOf<Client> {
   ) => void;
 }
 
-/** A runner that can treat the slow groups differently, as that of this repository does. */
+/** A runner that can treat the slow groups differently. */
 interface SuiteRunner extends ConformanceRunner {
   describeSlow?(name: string, body: () => void): unknown;
 }
@@ -65,7 +62,6 @@ export class ConformanceSuite {
     return this.options.guarantees;
   }
 
-  /** One mode of each kind that the store supports. */
   get modes(): LockMode[] {
     const { modes = ['exclusive'] } = this.options;
     return [EXCLUSIVE, SHARED, modeOf(3)].filter(({ kind }) => modes.includes(kind));
@@ -89,12 +85,10 @@ export class ConformanceSuite {
     if (tests.length > 0) this.#define(() => this.#describe(name, () => tests.forEach((test) => test())));
   }
 
-  /** Defines a group whose tests call stores directly. */
   stores(name: GroupName, body: (group: GroupOf<LockStore>) => void): void {
     this.#groupOf(name, (context, count) => context.stores(count), body);
   }
 
-  /** Defines a group whose tests use stores through the engine. */
   processes(name: GroupName, body: (group: GroupOf<EngineProcess>) => void): void {
     this.#groupOf(name, (context, count) => context.processes(count), body);
   }

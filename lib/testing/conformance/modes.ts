@@ -4,9 +4,6 @@ import { ownerToken } from '../../core/engine/backend/owner-token.js';
 import { assertHolder } from './assertions.js';
 import { slow, type ConformanceSuite } from './conformance-suite.js';
 
-/**
- * Tests the shared and permit modes, if the store supports them. {@link LockMode} defines which modes are compatible.
- */
 export function modes(suite: ConformanceSuite): void {
   const { modes: known = ['exclusive'], guarantees } = suite.options;
   if (known.includes('shared')) shared(suite);

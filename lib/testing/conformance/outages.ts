@@ -5,7 +5,7 @@ import type { ConformanceContext } from './conformance-context.js';
 import { isApplicable, type ConformanceHooks } from './conformance-options.js';
 import { slow, type ConformanceSuite } from './conformance-suite.js';
 
-/** Not scaled, because no lease is involved: the test only waits for a refused connection. */
+/** Not scaled, because no lease is involved. */
 const WAIT_MS = 2_000;
 const BRIEF_OUTAGE_MS = 300;
 
@@ -147,7 +147,6 @@ async function waiterGetsKey(context: ConformanceContext, key: string, fault: ()
   await context.completes(waiting, 'the grant');
 }
 
-/** Joins the messages and codes of an error and its causes. */
 function chainOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { code } = error as { code?: unknown };

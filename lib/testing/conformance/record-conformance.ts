@@ -9,7 +9,7 @@ const HOUR = 3_600_000;
 const MONTH = 30 * 24 * HOUR;
 
 /**
- * Defines the tests that every idempotency record store must pass, inside `describe(name)`.
+ * Defines the tests that every idempotency record store must pass: `recordConformance('my store', { createStore })`.
  *
  * @param runner the test runner's functions, if they are not global
  * @experimental It can change in any release.

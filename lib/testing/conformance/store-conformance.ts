@@ -30,11 +30,8 @@ const STORE_GROUPS = [
 ];
 
 /**
- * Defines the tests that every lock store must pass, inside `describe(name)`. They exercise the store directly, and
- * through the engine with several contending processes. Tests of features that `options` rules out are not defined.
- *
- * The tests assert outcomes and their order, not speed. If you cannot cause a fault, give the reason in place of its
- * hook.
+ * Defines the tests that every lock store must pass, directly and through the engine. They assert outcomes and their
+ * order, not speed.
  *
  * @param runner the test runner's functions, if they are not global
  * @experimental It can change in any release.

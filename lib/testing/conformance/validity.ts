@@ -66,7 +66,7 @@ export function validity(suite: ConformanceSuite): void {
   });
 }
 
-/** Returns the ways to receive a lease, by name. An earlier lease of the key is shorter than the requested one. */
+/** The earlier lease of a key is always shorter than the requested one. */
 function grantsOf(mode: LockMode, transfers: boolean): Map<string, Grant> {
   const grants = new Map<string, Grant>();
   const takeEarlier = (context: ConformanceContext, store: LockStore): Promise<StoreHold> =>
@@ -100,7 +100,6 @@ function grantsOf(mode: LockMode, transfers: boolean): Map<string, Grant> {
   return grants;
 }
 
-/** Prepares `count` calls, each with a different ttl. */
 function prepare(context: ConformanceContext, store: LockStore, grant: Grant, count: number) {
   return Promise.all(
     Array.from({ length: count }, async (_, index) => ({
@@ -110,7 +109,6 @@ function prepare(context: ConformanceContext, store: LockStore, grant: Grant, co
   );
 }
 
-/** Asserts that `validUntil` leaves the margin for drift, and agrees with the expiry that the store reports. */
 async function assertGranted(store: LockStore, hold: StoreHold, ttl: number, name: string): Promise<void> {
   assert.ok(
     hold.validUntil <= leaseDeadline(performance.now(), ttl),
@@ -123,10 +121,7 @@ async function assertGranted(store: LockStore, hold: StoreHold, ttl: number, nam
   assert.ok(remaining < ttl * 1.05, `${name} keeps the key for ${remaining} ms, but its ttl is ${ttl} ms`);
 }
 
-/**
- * Returns the last time at which the reply had not arrived. The request was sent before that, even if it had to wait
- * for a connection or for an earlier request until the server resumed.
- */
+/** Returns the last time at which the reply was pending. Even a request that was queued was sent before that. */
 async function lastPending(reply: Promise<unknown>): Promise<number> {
   const settled = reply.then(
     () => true,

@@ -173,7 +173,6 @@ export function waiting(suite: ConformanceSuite): void {
   });
 }
 
-/** Releases each waiter's hold in turn, and asserts that no waiter is granted early. */
 async function serveInOrder(context: ConformanceContext, queue: readonly Queued[]): Promise<void> {
   for (const [index, waiter] of queue.entries()) {
     const hold = await context.completes(waiter.hold(), `waiter ${index + 1} of ${queue.length} to be granted`);
