@@ -8,11 +8,7 @@ import { watchedDrivers } from './transactions/watch-drivers.js';
 
 type Watched = <R>(body: LockBody<R>) => LockBody<R>;
 
-/**
- * Applies the rules for events and transactions to a call of `LockService` or of a locked method.
- *
- * @param lock makes the call, with its body wrapped in `watched`
- */
+/** Applies the rules for events and transactions to a call. `lock` makes that call, with its body in `watched`. */
 export function admitLock<T>(
   runtime: LockRuntime,
   use: LockUse,

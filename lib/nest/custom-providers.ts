@@ -1,6 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core';
 
-/** A module's `RuntimeRef`. */
 interface Ref {
   readonly isClosed: boolean;
 }
@@ -12,10 +11,10 @@ interface Application {
 }
 
 /**
- * Supplies a module's reference to the objects of `useFactory` and `useValue`, into which Nest injects no properties.
+ * Supplies a `RuntimeRef` to the objects of `useFactory` and `useValue`, into which Nest injects no properties.
  *
- * Nest has no hook for the creation of such an object, and runs no lifecycle hooks in a lazily loaded module or in a
- * testing module that is only compiled. The object's first call therefore searches the open applications for it.
+ * No hook reports their creation, and no lifecycle hook runs in a lazy module or in a testing module that is only
+ * compiled. An object's first call therefore searches the open applications for it.
  */
 export class CustomProviders {
   /** The prototypes that have decorated methods. */
@@ -29,19 +28,18 @@ export class CustomProviders {
     this.#applications.unshift(application);
   }
 
-  /** Drops the applications that have closed. Their objects are supplied first, so that a late call reports that. */
+  /** Drops the closed applications. Their objects are supplied first, so that a late call reports the shutdown. */
   removeClosed(): void {
     this.#supplySingletons(this.#applications.filter(({ ref }) => ref.isClosed));
     this.#applications = this.#applications.filter(({ ref }) => !ref.isClosed);
   }
 
-  /** Whether an object has no reference, or has outlived its application, as the value of `useValue` can. */
+  /** Whether an object has no reference, or has outlived its application, as a `useValue` object can. */
   needsRef(object: object): boolean {
     const ref = Reflect.get(object, this.property) as Ref | undefined;
     return ref === undefined || Object.is(ref.isClosed, true);
   }
 
-  /** Gives an object its reference, unless it belongs to no module or could belong to several. */
   supply(object: object): 'ambiguous' | undefined {
     // The object cannot be found by identity if its provider holds a Proxy of it.
     this.#supplySingletons(this.#applications);

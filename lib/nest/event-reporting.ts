@@ -14,12 +14,11 @@ const MAY_BE_KEPT = 'In a transaction, a lock lasts until the commit, unless it 
 const IGNORE_TRANSACTION =
   'Keep transactions short, and lock their keys in one order. If the lock protects nothing that they read or write, set ignoreTransaction: true on it.';
 
-/** Logs lock events with Nest's logger: lost locks as errors, outages as warnings, and contention at debug level. */
+/** Logs lost locks as errors, outages as warnings, and contention at debug level. */
 export function logLockEvents(events: LockEventHub, logger: Log): void {
   const warn = throttledLog((line) => logger.warn(line));
   const fail = throttledLog((line) => logger.error(line));
 
-  // Stores with a logged outage, so that their recovery is logged too.
   const unavailableStores = new Set<string>();
   let stopListening: (() => void) | undefined;
   const outage = (kind: string, { store, cause }: { store: string; cause: unknown }, what: string): void =>
@@ -120,7 +119,7 @@ export function logLockEvents(events: LockEventHub, logger: Log): void {
   logListenerErrors(events, logger, 'lock');
 }
 
-/** Logs the errors of event listeners, of the tracer and of a job's background work, which no caller receives. */
+/** Logs the errors of listeners, the tracer and a job's background work, which no caller receives. */
 export function logListenerErrors<Events>(events: EventHub<Events>, logger: Log, kind: 'lock' | 'idempotency'): void {
   const fail = throttledLog((line) => logger.error(line));
   events.onError = (error, event) => {
@@ -130,8 +129,8 @@ export function logListenerErrors<Events>(events: EventHub<Events>, logger: Log,
 }
 
 /**
- * Returns the log of a start-up that waits for a store. It writes errors, because Nest's testing module prints no other
- * level, and flushes them, because `bufferLogs` would hold them back until the wait is over.
+ * Logs at the error level, the only one that Nest's testing module prints. It flushes each line, which `bufferLogs`
+ * would hold back until the start-up has ended.
  */
 export function startupLog(logger: Log): (line: string) => void {
   return (line) => {
@@ -157,11 +156,7 @@ function describeCause(cause: unknown): string {
   return cause instanceof Error ? detailOf(cause) : inspect(cause);
 }
 
-/**
- * Publishes every event on a channel of `node:diagnostics_channel`, for code that has no access to the application's
- * providers. The name of a channel is `prefix` and the event in kebab case, as in
- * `nestjs-distributed-lock:leadership-acquired`.
- */
+/** Publishes every event on a diagnostics channel, such as `nestjs-distributed-lock:leadership-acquired`. */
 export function publishEvents<Events>({ names, channels }: EventHub<Events>, prefix: string): void {
   for (const name of names)
     channels.set(name, channel(`${prefix}:${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`));

@@ -5,8 +5,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 const SAFE_METHODS: readonly (string | undefined)[] = ['GET', 'HEAD', 'OPTIONS'];
 
 /**
- * From now on, leaves HTTP requests with an unsafe method unanswered. Their handlers would stop halfway, at their first
- * locked call, and could keep a database connection that a running call needs.
+ * Leaves new HTTP requests with an unsafe method unanswered. Their handlers would stop at their first locked call, and
+ * could keep a database connection that a running call needs.
  */
 export function holdRequests(host: Partial<HttpAdapterHost>): void {
   const server: unknown = host.httpAdapter?.getHttpServer();

@@ -2,7 +2,6 @@ import 'reflect-metadata';
 import type { LockOptions } from '../core/options/index.js';
 import { isSseHandler, transportsOf } from './nest-internals.js';
 
-/** The kind of value that a locked method returns. */
 export type ReturnShape = 'promise' | 'observable' | 'asyncIterable';
 
 const LOCKS = Symbol.for('nestjs-distributed-lock:locks');
@@ -16,31 +15,23 @@ export interface LockMetadata {
   readonly shape: ReturnShape;
   readonly endless: boolean;
   readonly abortOnDisconnect: boolean | undefined;
-  /** The lock options, excluding those that only the decorator accepts. */
   readonly options: LockOptions;
 }
 
-/** Records a lock on the method's function, and on its prototype in case another decorator replaces that function. */
+/** Also records the lock on the prototype, in case another decorator replaces the function. */
 export function addLockMetadata(prototype: object, name: string | symbol, method: object, lock: LockMetadata): void {
   const locks = [...declaredLocks(prototype, name), lock];
   Reflect.defineMetadata(LOCKS, locks, prototype, name);
   Reflect.defineMetadata(LOCKS, locks, method);
 }
 
-/**
- * Records that a method runs under the lease of an idempotency record.
- *
- * @param id identifies the use of the decorator. Its description is the call site
- */
+/** @param id identifies the use of `@Idempotent()`. Its description is the call site */
 export function addRecordLease(prototype: object, name: string | symbol, method: object, id: symbol): void {
   Reflect.defineMetadata(RECORD_LEASE, id, prototype, name);
   Reflect.defineMetadata(RECORD_LEASE, id, method);
 }
 
-/**
- * Records the locks of a method on its final function and on the handlers generated from it. A decorator may have
- * replaced the function without copying its metadata.
- */
+/** Copies the metadata to the final function, which a decorator may have replaced, and to generated handlers. */
 export function restoreLockMetadata(prototype: object, name: string, method: object): void {
   for (const key of [LOCKS, RECORD_LEASE]) {
     const value: unknown = Reflect.getOwnMetadata(key, prototype, name);
@@ -49,7 +40,7 @@ export function restoreLockMetadata(prototype: object, name: string, method: obj
   }
 }
 
-/** Records the locks of the methods that a handler overrides, so that its scope keeps them if it calls `super`. */
+/** Records the locks of overridden methods, so that the handler's scope keeps them if it calls `super`. */
 export function adoptOverriddenLocks(prototype: object, name: string, method: object): void {
   const locks = overriddenLocks(prototype, name);
   if (locks.length === 0) return;
@@ -57,20 +48,18 @@ export function adoptOverriddenLocks(prototype: object, name: string, method: ob
     Reflect.defineMetadata(OVERRIDDEN_LOCKS, locks, each);
 }
 
-/** Returns the locks that a class declares for a method, ignoring its base classes. */
 function declaredLocks(prototype: object, name: string | symbol): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, prototype, name) as readonly LockMetadata[] | undefined) ?? [];
 }
 
-/** Returns the locks that the base classes of a class declare for a method. */
 function overriddenLocks(prototype: object, name: string): LockMetadata[] {
   const base = Reflect.getPrototypeOf(prototype);
   return base === null ? [] : [...overriddenLocks(base, name), ...declaredLocks(base, name)];
 }
 
 /**
- * Returns the handlers that a decorator has generated from a method, as ts-rest and oRPC do for each route of a router.
- * Such a handler needs the parameter types of the method, and receives the very array that the compiler has emitted.
+ * Returns the handlers that ts-rest or oRPC has generated from a method, one for each route of a router. They share the
+ * very array of parameter types that the compiler has emitted for it.
  */
 export function generatedHandlers(prototype: object | null, name: string | symbol): object[] {
   const owner = declaringPrototype(prototype, name);
@@ -78,8 +67,7 @@ export function generatedHandlers(prototype: object | null, name: string | symbo
   const typesOf = (method: string | symbol): unknown => Reflect.getOwnMetadata('design:paramtypes', owner, method);
   const types = typesOf(name);
   const valueOf = (key: string | symbol): unknown => Reflect.getOwnPropertyDescriptor(owner, key)?.value;
-  // Generated routes also share that array with each other. Their source differs in two ways: it is not a handler
-  // itself, and it was defined before them.
+  // Generated routes also share that array with each other. Only their source is no handler, and precedes them.
   if (types === undefined || isHandler(valueOf(name))) return [];
   const keys = Reflect.ownKeys(owner);
   const laterKeys = keys.slice(keys.indexOf(name) + 1);
@@ -93,18 +81,18 @@ function isHandler(value: unknown): value is object {
   return typeof value === 'function' && transportsOf(value).length > 0;
 }
 
-/** Returns the object in a prototype chain that declares a method. An override does not inherit its decorators. */
+/** Returns the prototype that declares a method. An override does not inherit its decorators. */
 export function declaringPrototype(prototype: object | null, name: string | symbol): object | null {
   if (prototype === null || Object.hasOwn(prototype, name)) return prototype;
   return declaringPrototype(Reflect.getPrototypeOf(prototype), name);
 }
 
-/** Returns the locks that a method runs under, outermost last. */
+/** Returns the locks of a method, outermost last. */
 export function locksOf(method: object): readonly LockMetadata[] {
   return (Reflect.getOwnMetadata(LOCKS, method) as readonly LockMetadata[] | undefined) ?? [];
 }
 
-/** Returns the locks of a handler, including those of `super` that its scope keeps. */
+/** Includes the locks of `super` that the handler's scope keeps. */
 function handlerLocksOf(handler: object): readonly LockMetadata[] {
   const overridden = Reflect.getOwnMetadata(OVERRIDDEN_LOCKS, handler) as readonly LockMetadata[] | undefined;
   return overridden ? [...overridden, ...locksOf(handler)] : locksOf(handler);
@@ -114,36 +102,31 @@ export function hasHandlerLocks(handler: object): boolean {
   return handlerLocksOf(handler).length > 0;
 }
 
-/** Whether a handler's scope keeps this lock for `super`, as opposed to the handler itself. */
 export function isLockOfSuper(handler: object, lockId: symbol): boolean {
   const isThatLock = ({ id }: LockMetadata): boolean => id === lockId;
   return !locksOf(handler).some(isThatLock) && handlerLocksOf(handler).some(isThatLock);
 }
 
-/** Returns the call sites of a method's `@DistributedLock()` and `@Idempotent()`, ignoring its base classes. */
 export function declaredCallSites(prototype: object, name: string): string[] {
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, prototype, name) as symbol | undefined;
   return [...declaredLocks(prototype, name).map(({ callSite }) => callSite), lease?.description ?? []].flat();
 }
 
-/** Whether a method has `@Idempotent()`. */
 export function hasRecordLease(method: object): boolean {
   return Reflect.hasOwnMetadata(RECORD_LEASE, method);
 }
 
-/** Whether a base class has `@Idempotent()` on its method of that name. */
 export function inheritsRecordLease(prototype: object, name: string): boolean {
   return Reflect.hasMetadata(RECORD_LEASE, Reflect.getPrototypeOf(prototype) ?? {}, name);
 }
 
-/** Returns the ids of the locks that the scope of a handler keeps, including the lease of its idempotency record. */
+/** Returns the ids of the locks and the record's lease that a handler's scope keeps. */
 export function lockIdsOf(method: object): symbol[] {
   const ids = handlerLocksOf(method).map(({ id }) => id);
   const lease = Reflect.getOwnMetadata(RECORD_LEASE, method) as symbol | undefined;
   return lease === undefined ? ids : [...ids, lease];
 }
 
-/** Whether the stream of a handler is declared to end only with its client, by `@Sse()` or by the option `endless`. */
 export function isEndless(handler: object): boolean {
   return isSseHandler(handler) || handlerLocksOf(handler).some(({ endless }) => endless);
 }

@@ -10,10 +10,7 @@ import { isContractHandler } from './nest-internals.js';
 
 export type Method = (this: unknown, ...args: never[]) => unknown;
 
-/**
- * Rejects a decorator written without parentheses. It would receive the class prototype as its first argument, and do
- * nothing.
- */
+/** A decorator without parentheses would receive the class prototype as its first argument, and do nothing. */
 export function refuseBareUse(use: string, first: unknown): void {
   if (typeof first !== 'object' || first === null || !Object.hasOwn(first, 'constructor')) return;
   throw new LockOptionsError(
@@ -21,12 +18,7 @@ export function refuseBareUse(use: string, first: unknown): void {
   );
 }
 
-/**
- * Returns the method that a decorator is applied to, and puts it into the descriptor if that lacks it.
- *
- * @param use the decorator as written in the source
- * @throws LockOptionsError if the target is not an instance method
- */
+/** Returns the instance method that a decorator is on. `use` is the decorator as written in the source. */
 export function decoratedMethod(
   use: string,
   target: object,
@@ -61,11 +53,7 @@ export function decoratedMethod(
   return given.value as Method;
 }
 
-/**
- * Rejects a handler or a router of ts-rest or oRPC. It only returns its implementation, which the library runs later.
- *
- * @throws LockOptionsError
- */
+/** A handler of ts-rest or oRPC only returns its implementation, which the library runs later. */
 export function refuseContractHandler(prototype: object | null, name: string, method: object, callSite: string): void {
   if (!isContractHandler(method) && generatedHandlers(prototype, name).length === 0) return;
   throw optionError(
@@ -74,11 +62,6 @@ export function refuseContractHandler(prototype: object | null, name: string, me
   );
 }
 
-/**
- * Returns the declared return shape of a method.
- *
- * @throws LockOptionsError for a synchronous generator
- */
 export function returnShape(target: object, name: string | symbol, method: Method, callSite: string): ReturnShape {
   const kind = Object.prototype.toString.call(method);
   if (kind === '[object AsyncGeneratorFunction]') return 'asyncIterable';
@@ -91,18 +74,12 @@ export function returnShape(target: object, name: string | symbol, method: Metho
   return isObservable(declared?.prototype) ? 'observable' : 'promise';
 }
 
-/**
- * Whether a result is an instance of an Observable class, from any copy of RxJS. `isObservable(result)` alone would
- * also accept a deep mock, which has every method that it is asked for.
- */
+/** Accepts any copy of RxJS. `isObservable(result)` would also accept a deep mock, which has every method. */
 export function isObservableInstance(result: unknown): result is Observable<unknown> {
   return isObservable(Object.getPrototypeOf(Object(result)));
 }
 
-/**
- * Returns the kind of stream that a result is, if its code runs only when the caller consumes it. Any other object is a
- * value, even if it has a `subscribe()` method or can be iterated, like a `Readable`.
- */
+/** Recognizes the streams whose code runs only when the caller consumes them. A `Readable` counts as a value. */
 export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> | undefined {
   if (isObservableInstance(result)) return 'observable';
   return types.isGeneratorObject(result) && Symbol.asyncIterator in result ? 'asyncIterable' : undefined;
@@ -110,15 +87,15 @@ export function streamShapeOf(result: unknown): Exclude<ReturnShape, 'promise'> 
 
 const wrappedMethods = new WeakMap<object, Method>();
 
-/** Returns a method and the functions that this package's decorators wrapped inside it, outermost first. */
+/** Returns a method and the functions that this package's decorators have wrapped in it, outermost first. */
 export function layersOf(method: object): object[] {
   const inner = wrappedMethods.get(method);
   return inner ? [method, ...layersOf(inner)] : [method];
 }
 
 /**
- * Replaces the method that is being decorated with a wrapper. The compiler would put that on the prototype only after
- * the last decorator, but some decorators read the method from there, such as `@Override()` of `@dataui/crud`.
+ * Also puts the wrapper on the prototype, which the compiler would do only after the last decorator. Some decorators
+ * read the method from there, such as `@Override()` of `@dataui/crud`.
  */
 export function replaceMethod(
   prototype: object,
@@ -134,20 +111,19 @@ export function replaceMethod(
 export function keepIdentity(wrapper: Method, method: Method): Method {
   keepParameters(wrapper, method);
   wrappedMethods.set(wrapper, method);
-  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method
-  // again.
+  // These include the marks of other decorators: Sentry would wrap an unmarked method again.
   for (const [property, descriptor] of propertiesOf(method)) {
     if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
     Object.defineProperty(wrapper, property, descriptor);
   }
-  // Inherited metadata counts: the wrapper of an aspect from @toss/nestjs-aop inherits from the function that it wraps.
+  // Includes inherited metadata, because a wrapper of @toss/nestjs-aop inherits from the function that it wraps.
   for (const key of Reflect.getMetadataKeys(method) as unknown[]) {
     Reflect.defineMetadata(key, Reflect.getMetadata(key, method), wrapper);
   }
   return wrapper;
 }
 
-/** Returns the properties of a function, including those that it inherits from other functions. */
+/** Includes the properties that are inherited from other functions. */
 function propertiesOf(method: object | null): Map<string | symbol, PropertyDescriptor> {
   if (typeof method !== 'function' || method === Function.prototype) return new Map();
   const properties = propertiesOf(Reflect.getPrototypeOf(method));

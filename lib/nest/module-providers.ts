@@ -1,4 +1,4 @@
-// The providers and the checks that the modules have in common.
+// The providers and checks that the modules share.
 import type { FactoryProvider, InjectionToken } from '@nestjs/common';
 import { DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { LockOptionsError } from '../core/errors/index.js';
@@ -6,12 +6,7 @@ import { optionError, requireOptions } from '../core/options/index.js';
 import { show } from '../utils/show.js';
 import { RuntimeRef } from './runtime-ref.js';
 
-/**
- * Validates the argument of a module's `forRootAsync()`. Nest would report only a missing dependency.
- *
- * @param example the options that a factory returns
- * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
- */
+/** Validates the argument of `forRootAsync()`, for which Nest would report only a missing dependency. */
 export function requireOptionsSource(
   module: string,
   example: string,
@@ -28,7 +23,6 @@ export function requireOptionsSource(
   );
 }
 
-/** Returns the provider of a module's {@link RuntimeRef}. */
 export function provideRef<T>(token: new () => RuntimeRef<T>): FactoryProvider {
   return {
     provide: token,
@@ -41,10 +35,7 @@ export function provideRef<T>(token: new () => RuntimeRef<T>): FactoryProvider {
   };
 }
 
-/**
- * Returns a provider that fails the start-up if Nest would create a module's options, and therefore its stores, for
- * each request.
- */
+/** Fails the start-up if Nest would create a module's options, and therefore its stores, for each request. */
 export function requireSingletonOptions(module: string, options: InjectionToken): FactoryProvider {
   return {
     provide: Symbol(`${module}:singleton-options`),
@@ -63,13 +54,7 @@ export function requireSingletonOptions(module: string, options: InjectionToken)
   };
 }
 
-/**
- * Returns the provider for a module that is imported without `forRoot()`, as in a feature module. It passes on the
- * service of the configured module, which must be global.
- *
- * @param configured the token under which the configured module exports the service
- * @param ref the token of its {@link RuntimeRef}
- */
+/** Gives a module that is imported without `forRoot()` the service that the global one exports as `configured`. */
 export function forwardService(
   module: string,
   example: string,
@@ -88,8 +73,7 @@ export function forwardService(
             'import the module that this call returns wherever you need it.',
         );
       }
-      // Nest injects `undefined` for an optional dependency that failed to start. `started()` then rejects with that
-      // failure.
+      // Nest injects `undefined` for an optional dependency that failed to start. `started()` rejects with its error.
       return found ?? runtimeRef?.started(module);
     },
   };

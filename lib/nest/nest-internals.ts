@@ -1,5 +1,4 @@
-// What this package knows about Nest beyond its public API. PRIVATE-APIS.md gives the reasons, and the
-// effect if Nest changes it.
+// Private APIs of Nest. PRIVATE-APIS.md gives the reasons, and the effect if Nest changes them.
 import 'reflect-metadata';
 import {
   Controller,
@@ -29,8 +28,7 @@ import { isObject, optionError } from '../core/options/index.js';
 import { section } from '../utils/pages.js';
 
 /**
- * The metadata by which Nest recognizes handlers, with the type of their execution context. The packages that define
- * the other keys are optional, so their constants cannot be imported.
+ * The metadata keys of handlers, with their context types. Most belong to optional packages, and cannot be imported.
  */
 const HANDLER_METADATA = [
   [PATH_METADATA, 'http'],
@@ -43,10 +41,7 @@ const HANDLER_METADATA = [
 /** `PatternHandler.EVENT` of `@nestjs/microservices`. */
 const EVENT_HANDLER = 2;
 
-/**
- * Sets the position of a module in the order of lifecycle hooks. Nest sorts modules by their distance from the root,
- * and from 12.8 on first by a priority. Both are set to `position`.
- */
+/** Nest orders lifecycle hooks by a module's distance from the root, and from 12.8 on first by its priority. */
 export function setHookPosition(modules: ModulesContainer, type: object, position: number): void {
   for (const module of modules.values()) {
     if (!Object.is(module.metatype, type)) continue;
@@ -57,21 +52,19 @@ export function setHookPosition(modules: ModulesContainer, type: object, positio
   }
 }
 
-/** Returns the interceptors of a class or a method. */
 export function interceptorsOf(target: object): unknown[] {
   return (Reflect.getMetadata(INTERCEPTORS_METADATA, target) ?? []) as unknown[];
 }
 
-/** Replaces the interceptors of a class or a method. `@UseInterceptors()` can only append. */
+/** `@UseInterceptors()` can only append. */
 export function setInterceptors(target: object, interceptors: readonly unknown[]): void {
   Reflect.defineMetadata(INTERCEPTORS_METADATA, interceptors, target);
 }
 
 /**
- * Changes the global interceptors that Nest gives each handler. The application adds them after its providers have been
- * created, and can only append.
+ * Changes the global interceptors, which the application adds after its providers exist, and can only append to.
  *
- * @param replace receives those that are singletons. Nest appends the request-scoped ones to its result
+ * @param replace receives the singletons. Nest appends the request-scoped ones to its result
  */
 export function replaceGlobalInterceptors(
   config: ApplicationConfig,
@@ -87,12 +80,10 @@ export function appliedMiddleware<T extends { readonly name: string }>(registere
   return base.name === registered.name ? base : registered;
 }
 
-/** Returns the transports on which Nest calls a method as a handler. */
 export function transportsOf(method: object): (typeof HANDLER_METADATA)[number][1][] {
   return HANDLER_METADATA.flatMap(([key, transport]) => (Reflect.hasMetadata(key, method) ? [transport] : []));
 }
 
-/** Whether a handler has `@Sse()`. */
 export function isSseHandler(handler: object): boolean {
   return Reflect.hasMetadata(SSE_METADATA, handler);
 }
@@ -102,41 +93,34 @@ export function isEventHandler(handler: object): boolean {
   return Reflect.getMetadata('microservices:handler_type', handler) === EVENT_HANDLER;
 }
 
-/** Whether a handler has `@ResolveField()`. */
 export function isFieldResolver(handler: object): boolean {
   return Reflect.hasMetadata('graphql:resolve_property', handler);
 }
 
-/** Whether a method has `@OnEvent()` of `@nestjs/event-emitter`. */
 export function isEventListener(method: object): boolean {
   return Reflect.hasMetadata('EVENT_LISTENER_METADATA', method);
 }
 
-/** Whether a method is the one that `@nestjs/cqrs` calls on a class with `@EventsHandler()`. */
 export function isCqrsEventHandler(type: object, name: string | symbol): boolean {
   return name === 'handle' && Reflect.hasMetadata('__eventsHandler__', type);
 }
 
-/** Returns the `GrpcMethodStreamingType` of a handler, or `undefined` if it is not a gRPC method. */
+/** Returns the `GrpcMethodStreamingType` of a gRPC handler. */
 function grpcStreamingOf(handler: object): unknown {
   const [pattern] = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];
   return isObject(pattern) ? pattern['streaming'] : undefined;
 }
 
-/** Whether a handler has `@GrpcMethod()`. */
+/** Whether a handler has `@GrpcMethod()`, so that its client sends no stream. */
 export function isGrpcHandler(handler: object): boolean {
   return grpcStreamingOf(handler) === 'no_stream';
 }
 
-/**
- * Whether a call of a `@GrpcMethod()` is server-streaming. Its decorator and its call are those of a unary method, but
- * Nest handles backpressure only for a stream.
- */
+/** Server streaming has the decorator and the call of a unary method, but Nest handles backpressure only for it. */
 export function streamsGrpcResponses(call: EventEmitter): boolean {
   return call.listenerCount('drain') > 0;
 }
 
-/** @throws LockOptionsError for a handler of a gRPC call whose client sends a stream */
 export function refuseGrpcStream(handler: object, callSite: string): void {
   const fix = `move the decorator to a service method, as in ${section('Streams from the client', 'guides/transports.md')}`;
   switch (grpcStreamingOf(handler)) {
@@ -153,49 +137,46 @@ export function refuseGrpcStream(handler: object, callSite: string): void {
   }
 }
 
-// Routes
-
 /** The path in the request that each parameter of a route handler receives, by position. */
 export type RouteParameters = ReadonlyMap<number, readonly string[]>;
 
-/** `@Param()` and `@Headers()` by their `RouteParamtypes`, each with the path in the request that it reads. */
+/** The paths that `@Param()` and `@Headers()` read, by their `RouteParamtypes`. */
 const REQUEST_PATHS: Readonly<Record<string, readonly string[] | undefined>> = {
   5: ['params'],
   6: ['headers'],
 };
 
-/** The same for messages, and the position of the payload in a handler that has no such decorator. */
+/** The same for messages, and the position of a payload without a decorator. */
 const MESSAGE_PATHS = { 3: ['body'] };
 const DEFAULT_PAYLOAD_POSITION = { ws: 1, rpc: 0 };
 
 /** The `RouteParamtypes` of `@Res()` and `@Next()`. */
 const RESPONSE_TYPES = ['1', '2'];
 
-/** Whether Nest calls a method as the handler of an HTTP route. */
 export function isRouteHandler(method: object): boolean {
   return Reflect.hasMetadata(PATH_METADATA, method);
 }
 
-/** Returns the HTTP method of a route, such as `POST` or `ALL`, and `undefined` for any other function. */
+/** Returns the HTTP method of a route, such as `POST` or `ALL`. */
 export function httpMethodOf(handler: object): string | undefined {
   return RequestMethod[Reflect.getMetadata(METHOD_METADATA, handler) as RequestMethod];
 }
 
-/** Whether a handler has `@TsRestHandler()` or `@Implement()` of oRPC, each of which binds an interceptor. */
+/** `@TsRestHandler()` and `@Implement()` of oRPC each bind an interceptor. */
 export function isContractHandler(handler: object): boolean {
   // esbuild can append a number to the name of a class.
   const names = /^(TsRestHandler|Implement)Interceptor\d*$/;
   return interceptorsOf(handler).some((each) => typeof each === 'function' && names.test(each.name));
 }
 
-/** Returns what distinguishes routes with the same method and path: their version, host and Fastify constraints. */
+/** Returns what distinguishes routes with the same method and path. */
 export function routeConstraints(type: object, handler: object): unknown[] {
   const metadata = (name: string): unknown => Reflect.getMetadata(name, handler) ?? Reflect.getMetadata(name, type);
   const ofFastify = Object.entries(metadata('__fastify_route_constraints__') ?? {}).map((entry) => entry.join('='));
   return [metadata(VERSION_METADATA), metadata(HOST_METADATA), ofFastify].flat().filter(Boolean);
 }
 
-/** Reads the parameter decorators of a route handler. Other transports use the same metadata with other meanings. */
+/** Other transports use the same metadata with other meanings. */
 function parameterDecorators(controller: object, method: string | symbol) {
   const metadata = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, method) ?? {}) as Readonly<
     Record<string, { readonly index: number; readonly data?: unknown }>
@@ -203,7 +184,6 @@ function parameterDecorators(controller: object, method: string | symbol) {
   return Object.entries(metadata).map(([id, parameter]) => ({ ...parameter, type: id.split(':')[0] as string }));
 }
 
-/** Returns the parameters of a route handler that receive the parameters of its path, or its headers. */
 export function routeParameters(controller: object, method: string | symbol, paths = REQUEST_PATHS): RouteParameters {
   return new Map(
     parameterDecorators(controller, method).flatMap(({ type, index, data }) => {
@@ -213,7 +193,7 @@ export function routeParameters(controller: object, method: string | symbol, pat
   );
 }
 
-/** Like {@link routeParameters}, for the handler of a message. Its payload counts as the body. */
+/** The payload of a message counts as the body. */
 export function messageParameters(type: object, method: string | symbol, transport: 'ws' | 'rpc'): RouteParameters {
   return parameterDecorators(type, method).length > 0
     ? routeParameters(type, method, MESSAGE_PATHS)
@@ -225,15 +205,12 @@ export function requestPosition(type: object, method: string | symbol): number |
   return parameterDecorators(type, method).find((parameter) => parameter.type === '0')?.index;
 }
 
-/** Whether a handler has a parameter decorator from `createParamDecorator()`, whose type is not a number. */
+/** The type of a decorator from `createParamDecorator()` is not a number. */
 export function hasCustomParameter(type: object, method: string | symbol): boolean {
   return parameterDecorators(type, method).some((parameter) => !/^\d+$/.test(parameter.type));
 }
 
-/**
- * Whether Nest leaves the response to a route handler, because that has `@Res()` or `@Next()`. With `passthrough`,
- * `@Render()`, `@Redirect()` or `@Sse()`, Nest always sends it.
- */
+/** Whether Nest leaves the response to a route with `@Res()` or `@Next()`. */
 export function hasManualResponse(context: ExecutionContext, method: string | symbol): boolean {
   const [controller, handler] = [context.getClass(), context.getHandler()];
   const isSentByNest =
@@ -242,25 +219,18 @@ export function hasManualResponse(context: ExecutionContext, method: string | sy
   return !isSentByNest && parameterDecorators(controller, method).some(({ type }) => RESPONSE_TYPES.includes(type));
 }
 
-/**
- * Returns the parameters of `@Controller({ host })`, or the whole host name if Nest has not left them on the request.
- */
+/** Returns the parameters of `@Controller({ host })`, or the host name if the request lacks them. */
 export function hostParameters(context: ExecutionContext): unknown {
   const { hosts, hostname } = context.getArgByIndex<{ readonly hosts?: unknown; readonly hostname?: string }>(0);
   return hosts ?? (Reflect.getMetadata(HOST_METADATA, context.getClass()) ? hostname : undefined);
 }
 
-/** Whether `method` may be wrapped by `@Transactional()` of nestjs-cls, which leaves no metadata but a Proxy. */
+/** `@Transactional()` of nestjs-cls leaves no metadata, only a Proxy. */
 export function isClsTransactional(method: object, discovery: DiscoveryService): boolean {
   return types.isProxy(method) && discovery.getProviders().some(({ name }) => String(name).includes('TransactionHost'));
 }
 
-/**
- * Applies Nest's decorators to a sample route and reads their metadata back. If the metadata could not be read, two
- * routes could share their records.
- *
- * @throws LockOptionsError if this version of Nest keeps it elsewhere
- */
+/** Reads back the metadata of a sample route. If Nest kept it elsewhere, two routes could share their records. */
 export function verifyRouteMetadata(callSite: string): void {
   @Controller({ host: 'example.com' })
   class Sample {

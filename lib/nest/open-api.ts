@@ -23,16 +23,13 @@ interface Header {
   readonly required: boolean;
 }
 
-/** What the CLI plugin has found out about a method, if it generates a metadata file, as it does with SWC. */
+/** What the CLI plugin knows about a method, if it generates a metadata file, as with SWC. */
 interface PluginMetadata {
   readonly type?: unknown;
   readonly responses?: readonly { readonly status: number; readonly description: string }[];
 }
 
-/**
- * Adds the error statuses of a route, and the header of its idempotency key, to the OpenAPI document. Whatever the
- * application documents itself takes precedence. Any other method is left alone.
- */
+/** Adds a route's error statuses and idempotency header to the OpenAPI document, unless the application has. */
 export function describeRoute(
   prototype: object,
   name: string | symbol,

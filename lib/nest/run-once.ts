@@ -1,8 +1,6 @@
 /**
- * Makes a lifecycle hook run once for each instance. Later calls receive the first result.
- *
- * Nest 10 and 11 run the hooks of the start-up twice in `microservice.init()`. Every version does so for a testing
- * module that is initialized as well as its application.
+ * Makes a lifecycle hook run once for each instance. Nest 10 and 11 run the start-up hooks twice in
+ * `microservice.init()`, and every version does if both a testing module and its application are initialized.
  */
 export function RunOnce(): MethodDecorator {
   return (_target, _name, descriptor: PropertyDescriptor) => {

@@ -5,9 +5,7 @@ import { optionError } from '../core/options/index.js';
 import type { LockRuntime } from '../core/runtime/lock-runtime.js';
 import { CustomProviders } from './custom-providers.js';
 
-/**
- * How long a call during start-up waits for the options of its module. If they depend on that call, they never arrive.
- */
+/** How long a call at start-up waits for its module's options, which never arrive if they depend on that call. */
 const OPTIONS_TIMEOUT_MS = 10_000;
 
 const BRAND = Symbol.for('nestjs-distributed-lock:runtime-ref');
@@ -16,29 +14,26 @@ const BRAND = Symbol.for('nestjs-distributed-lock:runtime-ref');
  * What Nest injects into a class with decorated methods. It does not depend on the module's options, so they can depend
  * on such a class without a cycle.
  *
- * Like every provider, it has no `#private` members: instrumentation wraps providers in a Proxy, through which those
- * cannot be read.
+ * Like every provider, it has no `#private` members, which cannot be read through an instrumentation's Proxy.
  */
 export abstract class RuntimeRef<T> {
   readonly [BRAND] = true;
   /** Whether the module has shut down, or has failed to start. */
   isClosed = false;
-  /** The stores, by name, that other configurations of the module in this application must have too. */
+  /** The stores that other configurations of the module must have too. */
   sharedStores: ReadonlyMap<string, AnyNamedStore> = new Map();
   private starting: Promise<T> | undefined;
   private readonly waiters = new Set<(starting: Promise<T>) => void>();
 
-  /** @param current the runtime, or `undefined` until the module has started */
   constructor(public current?: T) {}
 
   abstract get slot(): RuntimeSlot;
 
-  /** Whether Nest has injected a real reference, as opposed to a mock from `useMocker()`. */
+  /** `useMocker()` can inject a mock instead. */
   static isReal(value: unknown): boolean {
     return (value as Partial<RuntimeRef<unknown>> | null | undefined)?.[BRAND] === true;
   }
 
-  /** Starts the runtime, and passes it or the failure to the calls that wait for it. */
   start(create: () => T | Promise<T>): Promise<T> {
     const createAndKeep = async (): Promise<T> => (this.current = await create());
     const starting = createAndKeep();
@@ -54,11 +49,7 @@ export abstract class RuntimeRef<T> {
     this.slot.customProviders.removeClosed();
   }
 
-  /**
-   * Waits for the runtime, for a call that a provider makes while Nest creates it.
-   *
-   * @throws LockOptionsError if the module does not receive its options in time
-   */
+  /** Waits for the runtime, for a call that a provider makes while Nest creates it. */
   started(callSite: string): Promise<T> {
     if (this.starting !== undefined) return this.starting;
     return new Promise((resolve, reject) => {
@@ -74,19 +65,15 @@ export abstract class RuntimeRef<T> {
   }
 }
 
-/** Describes where Nest injects a module's {@link RuntimeRef} into a class with decorated methods. */
+/** Where Nest injects a module's {@link RuntimeRef} into a class. */
 export interface RuntimeSlot {
-  /** The property. The ESM and CommonJS builds share it, and Nest prints its description if the provider is missing. */
+  /** The ESM and CommonJS builds share it, and Nest prints its description if the provider is missing. */
   readonly property: symbol;
   readonly module: string;
   readonly advice: string;
   readonly customProviders: CustomProviders;
 }
 
-/**
- * @param example the module's options in an application
- * @param testExample its options in a test, which start with a function of the testing entry point
- */
 export function runtimeSlot(module: string, example: string, testExample: string): RuntimeSlot {
   const advice =
     `In a test, add \`imports: [${module}.forRoot(${testExample})]\` to createTestingModule(); ` +
@@ -95,11 +82,6 @@ export function runtimeSlot(module: string, example: string, testExample: string
   return { property, module, advice, customProviders: new CustomProviders(property) };
 }
 
-/**
- * Returns the reference of an object that Nest provides.
- *
- * @throws LockOptionsError if there is none, or it is a mock
- */
 export function injectedRef(self: unknown, slot: RuntimeSlot, callSite: string): unknown {
   const { property, module, advice, customProviders } = slot;
   if (self === undefined || self === null)
@@ -124,7 +106,6 @@ export function injectedRef(self: unknown, slot: RuntimeSlot, callSite: string):
 }
 
 export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
-  /** The module's default for the option. */
   abortOnDisconnect = false;
 
   get slot(): RuntimeSlot {
@@ -134,12 +115,11 @@ export class LockRuntimeRef extends RuntimeRef<LockRuntime> {
 
 export const LOCK_RUNTIME = runtimeSlot('LockModule', '{ store }', 'testLocks().options');
 
-/** @throws LockOptionsError unless the object has a real reference */
 export function runtimeRefOf(self: unknown, callSite: string): LockRuntimeRef {
   return injectedRef(self, LOCK_RUNTIME, callSite) as LockRuntimeRef;
 }
 
-/** Makes Nest inject a module's {@link RuntimeRef} into the class. Repeated calls for the same slot have no effect. */
+/** Makes Nest inject a module's {@link RuntimeRef} into the class. Idempotent. */
 export function injectRuntimeRef(
   target: object,
   token: Type = LockRuntimeRef,

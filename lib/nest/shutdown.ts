@@ -11,38 +11,36 @@ import { delaySigterm } from './sigterm.js';
 
 const LONG_WAIT_MS = 1_000;
 const MAX_LOGGED_ACTIVITIES = 5;
-/** How long a store that does not respond can delay the end after SIGTERM. Its locks then expire. */
+/** How long an unresponsive store can delay the exit after SIGTERM. Its locks then expire. */
 const LAST_REQUESTS_MS = 500;
 
 export interface ShutdownParticipant {
-  /** The module whose `shutdownTimeout` limits the period, for messages. */
+  /** The module's name, for messages. */
   readonly module: string;
   readonly drainOnSigterm: boolean;
-  /** Returns whether the running code is a part of one of its calls. */
+  /** Whether the running code is part of one of its calls. */
   includesCaller(): boolean;
-  /** Stops what must stop early, and returns the period in which calls are still served. Must be idempotent. */
+  /** Stops leaders and ticks, and returns the period in which calls are still served. Idempotent. */
   begin(): GracePeriod;
-  /** Refuses further calls, ends those in progress, and closes the stores. Must be idempotent. */
+  /** Refuses further calls, ends those in progress, and closes the stores. Idempotent. */
   close(): Promise<void>;
 }
 
 /**
- * Shuts down the locks and the idempotency records of an application around its own hooks:
+ * Shuts down the locks and records of an application around its own hooks:
  *
- * 1. Before the first `onModuleDestroy()`, leaders and ticks stop, and queued and running calls finish. Servers and
- *    consumers accept work during this wait, so it must precede the hooks that destroy what the work depends on.
- * 2. Before the first `onApplicationShutdown()`, in which ORMs close, so do the calls that have begun in the meantime.
- * 3. After the last `onApplicationShutdown()`, the stores close. Until then, a consumer can still start work, as
- *    BullMQ does before `@nestjs/bullmq` 12.0.2.
+ * 1. Before the first `onModuleDestroy()`, queued and running calls finish. Servers and consumers still accept work, so
+ *    what it depends on must be intact.
+ * 2. Before the first `onApplicationShutdown()`, in which ORMs close, so do the calls that have begun since.
+ * 3. After the last one, the stores close. Until then, a consumer can start work, as in `@nestjs/bullmq` before 12.0.2.
  *
- * At a SIGTERM that the application does not handle, no hook runs. The calls of all applications then finish together.
+ * At an unhandled SIGTERM, no hook runs, and the calls of all applications finish together.
  */
 export class Shutdown {
-  /** The applications of this process that are open, and drain at SIGTERM. */
+  /** The open applications that drain at SIGTERM. */
   private static readonly open = new Set<Shutdown>();
   private readonly participants: ShutdownParticipant[] = [];
 
-  /** @param holdRequests stops the application's server from starting work, at a SIGTERM that it does not handle */
   constructor(
     private readonly logger: LoggerService | false,
     private readonly holdRequests?: () => void,
@@ -71,10 +69,7 @@ export class Shutdown {
     }
   }
 
-  /**
-   * Runs a step of the start-up, and closes the stores if it fails. Nest does not close an application that failed to
-   * start, and open connections would keep the process alive.
-   */
+  /** Nest does not close an application that failed to start, and open connections would keep the process alive. */
   async closeOnFailure(step: () => void | Promise<void>): Promise<void> {
     try {
       await step();
@@ -84,7 +79,6 @@ export class Shutdown {
     }
   }
 
-  /** Closes the stores without waiting for any call. */
   async closeAtOnce(): Promise<void> {
     await Promise.all(this.participants.map((participant) => participant.close())).finally(() => this.setOpen(false));
   }
@@ -107,7 +101,7 @@ export class Shutdown {
     return this.participants.map((participant) => ({ module: participant.module, period: participant.begin() }));
   }
 
-  /** Logs once what the waits are waiting for, if they are long. @param next the step of the shutdown that follows */
+  /** Logs once what a long wait is waiting for. `next` names the step that follows. */
   private async awaitAndLog(waits: readonly ShutdownWait[], next: string): Promise<void> {
     const timer = systemClock.after(LONG_WAIT_MS, () => {
       const pending = [...new Set(waits.flatMap((wait) => wait.pending()).map(({ description }) => description))];

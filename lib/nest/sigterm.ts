@@ -1,7 +1,7 @@
 import { runInThisContext } from 'node:vm';
 
 const SIGNAL = 'SIGTERM';
-/** What a shell reports of a process that the signal has ended. */
+/** The exit code that a shell reports for the signal. */
 const EXIT_CODE = 143;
 /** A signal to a process group arrives twice, if a parent such as npm passes it on. */
 const ECHO_MS = 100;
@@ -9,10 +9,7 @@ const ECHO_MS = 100;
 let finishWork: (() => Promise<void>) | undefined;
 let arrivedAt: number | undefined;
 
-/**
- * Runs `finish` between SIGTERM and the end of the process, unless the application handles that signal itself.
- * `undefined` stops that.
- */
+/** Runs `finish`, if given, between SIGTERM and the exit, unless the application handles that signal. */
 export function delaySigterm(finish: (() => Promise<void>) | undefined): void {
   // In a sandbox such as Jest's, `process` is a copy. A listener on it swallows the signal, but is never called.
   if (arrivedAt !== undefined || runInThisContext('globalThis') !== globalThis) return;
@@ -33,7 +30,7 @@ function onSignal(): void {
   else void finishWork?.().finally(endProcess);
 }
 
-/** Counts the listeners of `signal-exit` 3 and 4, which do not handle the signal, but only observe the exit. */
+/** The listeners of `signal-exit` 3 and 4 only observe the exit. */
 function listenersOfSignalExit(): number {
   const emitters: unknown[] = [
     Reflect.get(process, '__signal_exit_emitter__'),

@@ -12,24 +12,22 @@ interface BodyProgress {
 }
 
 /**
- * Tells an outer decorator whether the method inside a lock or job decorator has started and completed. The call's
- * result does not show that.
+ * Tells an outer decorator whether the method inside a lock or job decorator has started and completed.
  *
  * A probe is stored on the class, because another decorator may replace the function without copying its metadata. If
- * such a decorator loses the async context, nothing is reported, and the method counts as started.
+ * such a decorator loses the async context, the method counts as started.
  */
 export class BodyProbe {
   /** Created on demand, so that unobserved methods skip the lookup. */
   #progress: AsyncContext<BodyProgress> | undefined;
 
-  /** Returns the probe that the locks and jobs of a method report to. */
   static for(prototype: object, name: string | symbol): BodyProbe {
     const probe = (Reflect.getOwnMetadata(PROBE, prototype, name) as BodyProbe | undefined) ?? new BodyProbe();
     Reflect.defineMetadata(PROBE, probe, prototype, name);
     return probe;
   }
 
-  /** Removes and returns the probe of the decorators applied so far. Decorators applied later get a new one. */
+  /** Removes and returns the probe of the decorators applied so far. Later ones get a new probe. */
   static take(prototype: object, name: string | symbol): BodyProbe | undefined {
     // A class decorator can wrap a method that the class inherits.
     const owner = declaringPrototype(prototype, name) ?? prototype;
@@ -38,13 +36,11 @@ export class BodyProbe {
     return probe;
   }
 
-  /** Reports that a lock or a job has received a call. */
   withhold(): void {
     const progress = this.#progress?.get();
     if (progress !== undefined) progress.withheld = true;
   }
 
-  /** Returns the function through which a lock or a job passes a call on to `method`. */
   passingOnTo(method: Method): Method {
     const current = (): BodyProgress | undefined => this.#progress?.get();
     return function (...args) {
@@ -59,7 +55,6 @@ export class BodyProbe {
     };
   }
 
-  /** Updates `progress` while `call` runs the decorated method. */
   observe<T>(progress: BodyProgress, call: () => T): T {
     return (this.#progress ??= new AsyncContext()).run(progress, call);
   }

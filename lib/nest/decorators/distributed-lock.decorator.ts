@@ -22,71 +22,50 @@ import { lockedObservable } from './locked-observable.js';
 import { decoratedMethod, refuseBareUse, replaceMethod, returnShape, type Method } from '../method-decorator.js';
 import { methodInfo } from './method-info.js';
 
-/** Options for `@DistributedLock()`. Options that are not set fall back to the module's defaults. */
+/** Options for `@DistributedLock()`, which override the module's defaults. */
 export interface DistributedLockOptions<
   A extends readonly unknown[] = readonly never[],
   C extends 'throw' | 'skip' = 'throw' | 'skip',
 > extends Omit<LockOptions, 'signal' | 'onContended'> {
   /**
-   * The action to take when the key does not become free within `wait`: see {@link OnContended}. Default `throw`.
+   * The action when the key does not become free within `wait`: see {@link OnContended}. A function also receives the
+   * method's arguments, with the instance as `this`, and its result replaces the method's. Default `throw`.
    *
-   * A function also receives the method's arguments, and the instance as `this`. Its result replaces the method's, and
-   * may be a value or have the method's return type. A handler that is skipped responds without content, whatever its
-   * return type. On a route with `@Res()`, the function stands in for the handler: a value that it returns is sent, and
-   * otherwise it must respond by itself.
-   *
-   * On such a route, or one with `@Next()`, return `null` for an empty response. A value goes straight to `res.send()`,
-   * without interceptors. A returned response object, stream, Observable or subscription is not sent. With `skip`, or a
-   * function of the module, the package responds unless the headers have been sent.
+   * On a route with `@Res()` or `@Next()`, its result goes straight to `res.send()`, and `null` gives an empty
+   * response. If it returns nothing, the response object, a stream or a subscription, it must respond by itself.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**
-   * A predicate on the method's arguments, with the instance as `this`. If it returns `false`, the call runs without a
-   * lock. It must return a boolean synchronously. Default: every call is locked.
+   * A synchronous predicate on the method's arguments, with the instance as `this`. If it returns `false`, the call
+   * runs without a lock.
    */
   readonly condition?: (...args: A) => boolean;
   /**
-   * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait and aborts `lock.signal`. A
-   * method that has started still holds its lock until it ends. Default: the module's `abortOnDisconnect`.
-   *
-   * It works with HTTP, GraphQL and WebSockets. On a service, it needs `LockInterceptor` on the calling handler.
+   * Whether a client's disconnect, or an interceptor's timeout, cancels the wait and aborts `lock.signal`. A running
+   * method still holds its lock until it ends. It works with HTTP, GraphQL and WebSockets, and on a service only if the
+   * calling handler has `LockInterceptor`. Default: the module's option.
    */
   readonly abortOnDisconnect?: boolean;
   /**
-   * The kind of value that the method returns. By default it is inferred from the declared return type, which requires
-   * `emitDecoratorMetadata`. Set it if the method returns an Observable that its signature does not declare, or returns
-   * an async iterable without being an async generator. With `'promise'`, any result is returned as it is, after the
-   * release.
+   * The kind of value that the method returns. With `'promise'`, any result is returned as it is, after the release.
+   * Default: the declared return type, which needs `emitDecoratorMetadata`, and which `import type` erases.
    *
-   * `import type` erases the declared type, so import `Observable` as a class. The result of `ClientProxy.emit()` needs
-   * no declaration, and a handler may also return it with `pipe()`. To combine several, as with `forkJoin()`, await
-   * them with `lastValueFrom()`, or they can complete before Nest subscribes.
+   * Set it for an undeclared Observable, or for an async iterable from a method that is no async generator. The result
+   * of `ClientProxy.emit()` needs no declaration.
    */
   readonly returns?: 'promise' | 'observable' | 'asyncIterable';
   /**
-   * Whether the returned Observable or async iterable is a feed that ends only when its subscriber leaves. That then
-   * cancels the wait or releases the lock at once, and a shutdown does not wait for the feed. Otherwise, the lock is
-   * held until the work in flight has ended. Default: `true` for a handler with `@Sse()`, otherwise `false`.
-   *
-   * Without it, the interceptors of a route or a resolver also continue after the client has left, so a transaction
-   * still commits.
-   *
-   * A route that writes an endless Observable to `@Res()` needs this option too. With async generators, lock the
-   * outermost one. If an unlocked generator wraps it, as the `filter` of Mercurius does, the lock is released only at
-   * the next value.
+   * Whether the returned Observable or async iterable is a feed that ends only when its subscriber leaves. Leaving then
+   * cancels the wait or releases the lock at once, instead of after the work in flight, and a shutdown does not wait
+   * for the feed. Default: `true` with `@Sse()`, otherwise `false`.
    */
   readonly endless?: boolean;
 }
 
-/**
- * The return types that a locked method may have. Locking is asynchronous, so it cannot return a value synchronously.
- */
 type Lockable = PromiseLike<unknown> | Observable<unknown> | AsyncIterable<unknown>;
 
-/** An argument list that starts with `A`. */
 type StartingWith<A extends readonly unknown[]> = readonly [...A, ...unknown[]];
 
-/** Requires a return type that includes `undefined`, which a call returns with `onContended: 'skip'`. */
 type Skippable<M extends (...args: never[]) => unknown> =
   ReturnType<M> extends PromiseLike<infer R>
     ? undefined extends R
@@ -98,8 +77,8 @@ type Skippable<M extends (...args: never[]) => unknown> =
     : undefined;
 
 /**
- * An overload that returns an `error` for an unsuitable method, which the compiler refuses as the result of a
- * decorator. Unlike a constraint, it leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
+ * Returns an `error` type for an unsuitable method, which the compiler refuses as the result of a decorator. A
+ * constraint would keep the decorator from being a `MethodDecorator`, which `applyDecorators()` needs.
  */
 type ChecksMethod<A extends readonly unknown[], C> = <M extends (...args: never[]) => unknown>(
   target: object,
@@ -114,8 +93,8 @@ type ChecksMethod<A extends readonly unknown[], C> = <M extends (...args: never[
   : { error: 'a locked method is asynchronous: declare it async, and await its calls' };
 
 /**
- * The decorator that {@link DistributedLock} returns. It type-checks the method's parameters against the key function,
- * and its return type against `onContended`. Within `applyDecorators()`, these checks do not apply.
+ * The decorator that {@link DistributedLock} returns. It type-checks the method against the key function and
+ * `onContended`, except within `applyDecorators()`.
  */
 export type LockedMethodDecorator<A extends readonly unknown[], C = 'throw'> = ChecksMethod<A, C> & MethodDecorator;
 
@@ -132,49 +111,15 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
 /**
  * Runs a method under a distributed lock, so that calls with the same key do not overlap, in any process.
  *
- * The lock is held until the returned promise settles, or until the returned Observable or async iterable ends. On a
- * handler, it also covers the interceptors, and is released before the response is sent. In a transaction, an exclusive
- * lock lasts until the commit or rollback.
+ * The lock lasts until the returned promise, Observable or async iterable ends. It also covers a handler's interceptors
+ * and, if exclusive, an enclosing transaction's commit.
  *
- * Placeholders are resolved from the arguments that the method receives, after pipes:
+ * The method does not run if the key is still held after `wait` (`LockContendedError`, 423), the store is unreachable
+ * (`LockUnavailableError`, 503), or a placeholder has no valid value (`LockKeyError`, 400 on a route).
  *
- * - `<orderId>` or `<dto.items.0.id>`: a parameter name, with an optional property path
- * - `<0.id>`: a parameter position
- * - `<this.tenant>`: a property of the instance
- * - `<ctx.user.id>`: a property of the current request. In a service, prefer a parameter, because a task of a shared
- *   queue can run in the async context of another request
- *
- * A call fails with `LockContendedError` if the key is not free within `wait` (default 5 s), with
- * `LockUnavailableError` if the store cannot be reached, and with `LockKeyError` if a placeholder has no valid value.
- * The method does not run in these cases. The handler of an HTTP route responds with status 423, 503 or 400.
- *
- * Nobody sends an event again, so the default `wait` of an `@OnEvent()`, `@EventPattern()` or CQRS event handler is up
- * to 5 min. It stays 5 s if the handler skips, or has its own `onContended` function. A `wait` on the decorator or the
- * module always applies.
- *
- * The caller receives the result only after the release. If a stream or another `EventEmitter` in the result emits
- * `'error'` in the meantime, the event is emitted again for the caller's listener. Without a listener, it becomes a
- * process warning. A promise in the result is marked as handled, so its error reaches only code that awaits it. The
- * search for both covers three levels and 1,000 properties, but not the inside of an emitter, a `Map` or a `Set`.
- * `withLock()`, the job decorators, `@Idempotent()` and `onceInTransaction()` do the same. A lock from `acquire()`
- * cannot, because it never sees the result.
- *
- * Do not call the decorated handler of a gateway or a microservice from other code, which could receive the
- * transport's exception instead of the lock error. Put shared logic and its lock into a service.
- *
- * @param key a template such as `'order:<orderId>'`, an array of templates (all are acquired, or none), or a function
- *   that returns the key or keys for the method's arguments, with the instance as `this`
- * @param options overrides for the module's defaults
- * @throws LockKeyError, LockOptionsError when the class is defined, if the key or the options are invalid
- * @throws LockOptionsError on a static method, a property, an accessor or a synchronous generator, and above
- *   `@autobind`
- * @experimental On a method that returns an async iterable, such as an async generator, its behaviour can change in any
- *   release. It is stable on other methods.
- * @example
- * ```ts
- * @DistributedLock('order:<orderId>', { wait: '10s' })
- * async pay(orderId: string) {}
- * ```
+ * @param key a template such as `'order:<orderId>'`, an array of templates, or a function of the method's arguments. A
+ * placeholder reads a parameter (`<dto.id>`, `<0>`), the instance (`<this.tenant>`) or the request (`<ctx.user.id>`)
+ * @experimental Only on methods that return an async iterable.
  */
 export function DistributedLock<A extends readonly unknown[], C extends 'throw' | 'skip' = 'throw'>(
   key: string | readonly string[] | ((...args: A) => string | readonly string[]),
@@ -240,10 +185,6 @@ function lockedBy(key: KeySource, options: object) {
   };
 }
 
-/**
- * Rejects an async method that is declared to return a stream. It returns a promise, which cannot be subscribed to or
- * iterated.
- */
 function refuseAsync(method: Method, shape: ReturnShape, callSite: string): void {
   if (shape === 'promise' || Object.prototype.toString.call(method) !== '[object AsyncFunction]') return;
   throw new LockOptionsError(

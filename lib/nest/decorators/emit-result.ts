@@ -3,18 +3,15 @@ import { defaultIfEmpty, noop, Observable, single } from 'rxjs';
 import { isObservableInstance } from '../method-decorator.js';
 import { originOf } from './rxjs-internals.js';
 
-/** The same connectable can be the result of any number of calls. */
 const watched = new WeakSet<object>();
 
-/** Whether an Observable is connectable, like the result of `ClientProxy.emit()`. Subscribing to it starts no work. */
+/** Whether an Observable is connectable, so that subscribing to it starts no work. */
 export const isConnectable = (observable: object): boolean => 'connect' in observable;
 
 /**
- * Returns a result, and if that comes from `ClientProxy.emit()`, makes it repeat its value for late subscribers.
- *
- * On TCP, that value follows within a few microtasks, and a lock delays every subscriber by more. Nest would find an
- * empty stream, and fail the request after its work. The instance itself is changed, because the operators of a
- * `pipe()` already refer to it.
+ * Makes the result of `ClientProxy.emit()` repeat its value for late subscribers. On TCP, that value arrives before a
+ * lock lets Nest subscribe, and Nest would fail the request on an empty stream. The instance itself is changed, because
+ * the operators of a `pipe()` already refer to it.
  */
 export function keepEmitted<T>(result: T): T {
   const origin = isObservableInstance(result) ? originOf(result) : undefined;

@@ -4,15 +4,9 @@ import { show } from '../../utils/show.js';
 const NAMED = Symbol('nestjs-distributed-lock:named-parameters');
 
 /**
- * Names a parameter for use in a key template: `pay(@LockKey('orderId') orderId: string)` provides `<orderId>`. Use it
- * when a minifier, an old compile target or another decorator removes the parameter names. It names the whole argument,
- * even if that is destructured.
- *
- * esbuild can rename a parameter even without minifying, and Sentry's instrumentation hides the names if `@OnEvent()`
- * is below the lock.
- *
- * @throws LockOptionsError if `name` is not an identifier, is used twice in one method, or is on a constructor
- *   parameter
+ * Names a parameter for key templates: `pay(@LockKey('orderId') orderId: string)` provides `<orderId>`. It names the
+ * whole argument, even if that is destructured. Use it when a minifier, a bundler such as esbuild, or another decorator
+ * hides the parameter's name.
  */
 export function LockKey(name: string): ParameterDecorator {
   if (typeof name !== 'string' || !/^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(name) || name === 'this') {
@@ -30,7 +24,7 @@ export function LockKey(name: string): ParameterDecorator {
   };
 }
 
-/** Returns the positions of the parameters named with `@LockKey`. */
+/** Returns the positions of the parameters that have `@LockKey()`. */
 export function namedParameters(target: object, method: string | symbol): ReadonlyMap<string, number> {
   const named = Reflect.getOwnMetadata(NAMED, target, method) as ReadonlyMap<string, number> | undefined;
   return named ?? new Map<string, number>();

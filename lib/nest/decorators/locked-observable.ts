@@ -5,15 +5,14 @@ import { RequestAbandoned } from '../interceptors/current-request.js';
 import { isObservableInstance, type Method } from '../method-decorator.js';
 import { lockedCall, type LockedCall, type LockedMethod } from './locked-method.js';
 
-/** The result of a call when the stream has run. It distinguishes that case from an `onContended` result. */
+/** Distinguishes a stream that has run from the result of `onContended`. */
 const RAN = Symbol('ran');
 
 /**
- * Wraps a method so that each subscription acquires the lock, and holds it until the stream completes or fails.
+ * Holds the lock for each subscription, until the stream completes or fails.
  *
- * An unsubscription does not stop a step that is in flight, such as a query. The stream therefore keeps its lock until
- * that step has produced a value, unless it is declared `endless`. Without a lock, the first step would have started
- * with the subscription, so an unsubscription does not cancel the wait either.
+ * Unless the stream is `endless`, an unsubscription releases the lock only at the next value, because it cannot stop a
+ * query in flight. Nor does it cancel the wait: without a lock, the first step would already have started.
  */
 export function lockedObservable(locked: LockedMethod): Method {
   return function (this: unknown, ...args: never[]): Observable<unknown> {
@@ -55,17 +54,14 @@ export function lockedObservable(locked: LockedMethod): Method {
 }
 
 /**
- * Passes the values of a locked Observable on to its subscriber.
- *
- * A microservice sends a final `undefined` as a value unless the completion follows at once. A service completes only
- * after its release, so that value is held back until then. For a handler, `LockInterceptor` holds back the last value.
+ * Passes the values of a locked Observable on. A microservice sends a final `undefined` as a value unless the
+ * completion follows at once, so a service holds it back until its release. For a handler, `LockInterceptor` does that.
  */
 class Emitter {
   /** Subscribers must not inherit the lock, or their reentrant calls would run concurrently with the source. */
   readonly #outside = new AsyncResource('LockSubscriber');
   #isHoldingBack = false;
   #hasSourceCompleted = false;
-  /** The latest value of the source. */
   latest: unknown;
 
   constructor(
@@ -73,7 +69,7 @@ class Emitter {
     private readonly call: LockedCall,
   ) {}
 
-  /** @returns whether the subscriber is still there */
+  /** Returns whether the subscriber is still there. */
   next(value: unknown): boolean {
     this.flush();
     this.latest = value;
@@ -98,7 +94,7 @@ class Emitter {
   }
 }
 
-/** Converts the result of `onContended`. A skipped handler emits `undefined`, because Nest waits for a value. */
+/** A skipped handler emits `undefined`, because Nest waits for a value. */
 function fallbackStream(result: unknown, { isHandler }: LockedCall): Observable<unknown> {
   if (isObservableInstance(result)) return result;
   // Not of(), which takes any object with a `schedule()` method for a scheduler.

@@ -2,7 +2,6 @@ import type { MethodInfo } from '../../core/keys/index.js';
 import { requestPosition } from '../nest-internals.js';
 import { namedParameters } from './lock-key.decorator.js';
 
-/** Collects what is known about the parameters of a decorated method. */
 export function methodInfo(
   target: object,
   name: string | symbol,
@@ -21,7 +20,7 @@ export function methodInfo(
   };
 }
 
-/** The compiler records the type of a property that has a decorator, as those of a validated class do. */
+/** The compiler records the type of a decorated property, as in a validated class. */
 function typeOfProperty(type: unknown, property: string): unknown {
   const { prototype } = Object(type) as { readonly prototype?: object };
   return prototype && Reflect.getMetadata('design:type', prototype, property);

@@ -31,7 +31,7 @@ const DECLARATIONS = {
     "Make the method an async generator that uses yield*, or remove async and set returns: 'asyncIterable'",
 };
 
-/** Returns the result, or throws if it is a stream that would run after the lock has been released. */
+/** Refuses a stream that would run after the release. */
 export function refuseStream(result: unknown, callSite: string): unknown {
   const shape = streamShapeOf(result);
   if (shape === undefined || isConnectable(result as object)) return result;
@@ -50,14 +50,13 @@ const HOW_TO_CONSUME = {
 };
 
 /**
- * Whether an Observable is a Subject, or is connectable like the result of `ClientProxy.emit()`. Its work needs no
- * subscriber, so a refusal would come after that work, and a retry would repeat it. The result of `subject.pipe()` has
- * `next()` too, but its operators run for each subscriber.
+ * Whether an Observable is a Subject or connectable. Its work needs no subscriber, so a refusal would come too late,
+ * and a retry would repeat it. `subject.pipe()` has `next()` too, but its operators run for each subscriber.
  */
 const isHot = (observable: Observable<unknown>): boolean =>
   isConnectable(observable) || ('next' in observable && originOf(observable) === observable);
 
-/** Returns the result of a manual call's callback, or throws if it is a stream that can outlast the call. */
+/** Refuses a stream that can outlast a manual call. */
 export function refuseManualStream<T>(result: T, callSite: string): T {
   const shape = streamShapeOf(result);
   if (shape === undefined || (isObservableInstance(result) && isHot(result))) return result;
@@ -69,7 +68,6 @@ export function refuseManualStream<T>(result: T, callSite: string): T {
   );
 }
 
-/** Applies {@link refuseManualStream} to the results of a callback. */
 export function refusingStreams<A extends unknown[], T>(
   callback: (...args: A) => T | Promise<T>,
   callSite: string,

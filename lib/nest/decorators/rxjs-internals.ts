@@ -1,5 +1,4 @@
-// What this package knows about RxJS beyond its public API. PRIVATE-APIS.md gives the reasons, and the effect if RxJS
-// changes it.
+// Private APIs of RxJS. See PRIVATE-APIS.md.
 import type { Observable } from 'rxjs';
 
 /** Returns the Observable to which `pipe()` has applied its operators, or else the argument. */

@@ -6,10 +6,7 @@ import type { LockScope } from '../interceptors/lock-scope.js';
 import { isEndless, isLockOfSuper } from '../lock-metadata.js';
 import { isObservableInstance } from '../method-decorator.js';
 
-/**
- * Wraps a handler's scope for the lock of its `super` method, so that the lock also covers a {@link SuperStream}.
- * Returns `undefined` for the handler's own lock, and if its stream is endless.
- */
+/** Wraps a handler's scope, so that the lock of a `super` method also covers its {@link SuperStream}. */
 export function scopeOfSuper(
   scope: LockScope,
   lockId: symbol,
@@ -31,10 +28,8 @@ export function scopeOfSuper(
 }
 
 /**
- * The Observable to which an async `super` resolves, in a handler that overrides a locked method.
- *
- * The handler's scope releases the lock when the override's result has ended. With a `timeout()` in the override, that
- * can be during a step of this stream, or before `super` has returned it.
+ * The Observable to which an async, locked `super` method resolves. A `timeout()` in the override can close the
+ * handler's scope during a step of this stream, or before `super` has returned it.
  */
 class SuperStream {
   readonly #work = new WaitGroup();
@@ -44,10 +39,7 @@ class SuperStream {
     private readonly logUndelivered: (error: unknown) => void,
   ) {}
 
-  /**
-   * Runs `body` under the lock, and then keeps the lock for a step in flight. The returned promise does not wait for
-   * that step, because it would delay the error of a timeout.
-   */
+  /** Keeps the lock for a step in flight. The result does not wait for that, which would delay a timeout's error. */
   cover(body: LockBody<unknown>, underLock: (body: LockBody<unknown>) => Promise<unknown>): Promise<unknown> {
     return new Promise((resolve, reject) => {
       underLock(async (lock) => {
@@ -59,7 +51,7 @@ class SuperStream {
     });
   }
 
-  /** Makes a stream remain subscribed until its step in flight has ended. Returns any other result as it is. */
+  /** Keeps a stream subscribed until its step in flight has ended. */
   track(result: unknown): unknown {
     if (!isObservableInstance(result)) return result;
     const tracked = new Observable((subscriber) => {

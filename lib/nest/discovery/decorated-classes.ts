@@ -2,39 +2,31 @@ import type { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import { electionOf, type Election } from '../leaders/leader-election.decorator.js';
 import { appliedMiddleware } from '../nest-internals.js';
 
-/** One registration of a class as a provider or a controller. */
 export interface Registration {
-  /** The instance. Unless it is a singleton, this is Nest's placeholder, whose constructor has not run. */
+  /** Unless the provider is a singleton, this is Nest's placeholder, whose constructor has not run. */
   readonly instance: unknown;
-  /** Whether the instance exists independently of requests. */
   readonly isStatic: boolean;
-  /** The name of the module. */
   readonly module: string | undefined;
 }
 
 export interface DecoratedClass {
   readonly type: { readonly name: string; readonly prototype: object | null };
   /**
-   * The registrations of the class, one for each instance. They omit enhancers and middleware, which Nest creates for
-   * each module that uses them, and never schedules.
+   * One for each instance. Enhancers and middleware have none: Nest creates them per module, and never schedules them.
    */
   readonly registrations: readonly Registration[];
-  /** Whether `@UseFilters()` or `APP_FILTER` names the class. */
   readonly isBoundAsFilter: boolean;
-  /** Whether a module applies the class as middleware. */
   readonly isMiddleware: boolean;
-  /** The election declared with `@LeaderElection()`, if any. */
   readonly election: Election | undefined;
   readonly methods: readonly { readonly name: string; readonly method: object }[];
 }
 
 /**
- * Yields the classes of an application's providers, controllers, enhancers and middleware, with their election and
- * methods. Nest registers middleware only when the application is initialized.
+ * Yields the classes of all providers, controllers, enhancers and middleware. Nest registers middleware in `init()`.
  */
 export function* decoratedClasses(discovery: DiscoveryService, scanner: MetadataScanner): Generator<DecoratedClass> {
   const provided = [...discovery.getProviders(), ...discovery.getControllers()];
-  // DiscoveryService does not list modules, but each is the host of at least one provider: its own class.
+  // DiscoveryService does not list modules, but each hosts at least one provider: its own class.
   const modules = [...new Set(provided.flatMap(({ host }) => host ?? []))];
   const enhancers = modules.flatMap(({ injectables }) => [...injectables.values()]);
   const middleware = new Set(

@@ -6,12 +6,9 @@ import { BEFORE_CHANGING_STORE } from '../../utils/pages.js';
 import type { RuntimeRef } from '../runtime-ref.js';
 
 /**
- * Checks that the configurations of a module in one application agree on their stores, which must be open by now unless
- * they are lazy.
+ * Checks that all configurations of a module agree on their stores, which must be open by now unless they are lazy.
  *
- * @param token the token of the module's {@link RuntimeRef}
  * @param effect what follows if they differ
- * @throws LockOptionsError
  */
 export function requireSharedStores(discovery: DiscoveryService, token: InjectionToken, effect: string): void {
   const seen = new Map<string, AnyNamedStore>();

@@ -1,5 +1,4 @@
-// The methods that a framework calls without waiting for their result. PRIVATE-APIS.md lists the metadata keys, whose
-// packages are optional.
+// The methods that a framework calls without awaiting them. PRIVATE-APIS.md lists the metadata keys.
 import 'reflect-metadata';
 import { CATCH_WATERMARK } from '@nestjs/common/constants.js';
 import { optionError } from '../../core/options/index.js';
@@ -48,12 +47,7 @@ const RULES: readonly Rule[] = [
   },
 ];
 
-/**
- * Refuses `@DistributedLock()`, `@Idempotent()` and `@WithoutOverlapping()` on the methods in {@link RULES}. Catching
- * the lock's error instead would silently skip a method that may authenticate the client.
- *
- * @throws LockOptionsError with the form that works
- */
+/** Catching the lock's error instead would silently skip a method that may authenticate the client. */
 export function refuseUnawaitedMethods(classes: readonly DecoratedClass[]): void {
   for (const owner of classes) {
     for (const method of owner.methods) {
@@ -65,7 +59,7 @@ export function refuseUnawaitedMethods(classes: readonly DecoratedClass[]): void
   }
 }
 
-/** Returns the call site of a method's decorator. That of `super` is ignored: an override can catch its error. */
+/** Ignores a decorator on `super`, because an override can catch its error. */
 function callSiteOf({ type }: DecoratedClass, name: string): string | undefined {
   const prototype = declaringPrototype(type.prototype, name);
   if (prototype === null) return undefined;

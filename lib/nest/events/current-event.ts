@@ -9,17 +9,17 @@ import type { Exit } from '../../sql-access/libraries/common/transactions.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
 
-/** The event whose listener has led to the running code. */
+/** The event whose listener has called the running code. */
 interface CurrentEvent {
   /** Whether its sender may be awaiting the listener, as with `emitAsync()`. */
   readonly isAwaitable: boolean;
-  /** The end of all transactions in which the event, or one that has led to it, was sent. */
+  /** Resolves when all transactions have ended in which this event, or one that caused it, was sent. */
   readonly sendersEnded: Promise<void> | undefined;
-  /** By the object of their library. */
+  /** The exits from the senders' transactions, by the instance of their library. */
   readonly exits: ReadonlyMap<object, Exit>;
 }
 
-/** A call in a transaction of its own then starts regardless. It still cannot get a key that the sender keeps. */
+/** How long a call in its own transaction waits for the sender. It then starts, but cannot get the sender's keys. */
 const WAIT_IN_TRANSACTION_MS = 5_000;
 
 const SENDER_HANGS =
@@ -27,12 +27,12 @@ const SENDER_HANGS =
 
 const NO_SENDER = { sendersEnded: undefined, exits: new Map() };
 const events = new AsyncContext<CurrentEvent>();
-/** The exits from the transactions that the running code has begun. */
+/** The exits from the running code's own transactions. */
 const ownExits = new AsyncContext<CurrentEvent['exits']>('call');
 
 export const currentEvent = (): CurrentEvent | undefined => events.get();
 
-/** Runs listeners that the sender cannot await. They are no part of its transaction, and are not under its locks. */
+/** Runs listeners that the sender cannot await, outside its transaction and its locks. */
 export function runDetached<T>(listeners: () => T): T {
   const { sendersEnded, exits } = events.get() ?? NO_SENDER;
   const ends = startingTransactions().map(({ ended }) => ended);
@@ -44,7 +44,7 @@ export function runDetached<T>(listeners: () => T): T {
   return runAdmittedLikeCaller(() => events.runAsOwnCall(event, listeners));
 }
 
-/** Runs listeners as a part of the call that has led to them. */
+/** Runs listeners as part of the sender's call. */
 export function runAttached<T>(isAwaitable: boolean, listeners: () => T): T {
   return events.run({ ...(events.get() ?? NO_SENDER), isAwaitable }, listeners);
 }
@@ -55,7 +55,7 @@ export function runWithOwnExit<T>(library: object, exit: Exit, begin: () => T): 
   return replacingExit(library, (call) => call(), run);
 }
 
-/** Runs a part of a listener with another exit from the sender's transaction of `library`, if it has inherited one. */
+/** Replaces the exit from an inherited transaction of `library`, if there is one, while `run` runs. */
 export function replacingExit<T>(library: object, exit: Exit, run: () => T): T {
   const event = events.get();
   if (!event?.exits.has(library) || ownExits.get()?.has(library)) return run();
@@ -73,7 +73,6 @@ interface DeferredCall {
 /** Whether the running code handles an event that was sent in a transaction. */
 export const hasSender = (): boolean => events.get()?.sendersEnded !== undefined;
 
-/** Starts a call once the transactions of the event's senders have ended. */
 export async function afterSenders<T>(deferred: DeferredCall, start: () => Promise<T>): Promise<T> {
   const { callSite, signal, clock, activities } = deferred;
   const event = events.get() as CurrentEvent;

@@ -1,4 +1,4 @@
-// Nobody sends an event again, so its calls wait longer by default than those whose caller receives the error.
+// Nobody sends an event again, so its calls wait longer by default.
 import { AsyncResource } from 'node:async_hooks';
 import { isUnderAnyLock } from '../../core/engine/holding/call-chain.js';
 import { TransactionScope } from '../../core/engine/transactions/transaction.js';
@@ -7,7 +7,7 @@ import type { LockOptions } from '../../core/options/index.js';
 import { EVENT_WAIT_MS, type LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { currentEvent } from './current-event.js';
 
-/** The limit while a sender that may await the event holds a lock or a transaction, and can be in a deadlock. */
+/** The limit while a sender that may await the event holds a lock or a transaction, which can deadlock. */
 const NESTED_EVENT_WAIT_MS = 30_000;
 
 /** Whether the running code handles an event, and a long wait would block no sender's lock or transaction. */
@@ -17,8 +17,8 @@ export function mayWaitLong(): boolean {
 }
 
 /**
- * Returns the `currentWait` of a call that an event has led to, unless the application has said how long that waits, or
- * what replaces it. The wait grows when the locks of the call chain have ended.
+ * Returns the `currentWait` of an event's call, unless the application has set a wait or a fallback. The wait grows
+ * when the locks of the call chain have ended.
  */
 export function eventWaitOf(
   runtime: LockRuntime,
@@ -28,7 +28,7 @@ export function eventWaitOf(
 ): (() => number) | undefined {
   if (currentEvent() === undefined || options?.wait !== undefined || runtime.defaults.isWaitSet) return undefined;
   const resolved = runtime.resolve(options, callSite);
-  // A function of the module does not count: it is usually written for requests, and would lose the event.
+  // The module's fallback does not count: it is usually written for requests, and would lose the event.
   if (resolved.onContended === 'skip' || typeof options?.onContended === 'function') return undefined;
   const backend = runtime.backendFor(resolved, callSite);
   const ancestors = resolved.reentrant

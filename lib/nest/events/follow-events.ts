@@ -1,4 +1,4 @@
-// Marks the call chain of each event. Only its sender's method shows whether a listener can be awaited.
+// Marks the call chain of each event. Only the sending method shows whether a listener can be awaited.
 import type { MetadataScanner } from '@nestjs/core';
 import { inherits, type Members } from '../../utils/members.js';
 import { wrap, type Around } from '../../utils/method-wrappers.js';
@@ -12,7 +12,7 @@ const WRAPPED = Symbol.for('nestjs-distributed-lock:event-handler');
 
 const detached: Around = (method, args) => runDetached(() => method(args));
 
-/** Follows the events of a provider, if it is the emitter of `@nestjs/event-emitter` or the `EventBus` of CQRS. */
+/** Follows the emitter of `@nestjs/event-emitter` and the `EventBus` of CQRS. */
 export function followEvents(provider: Members): void {
   if (inherits(provider, 'emitAsync', 'onAny')) {
     wrap(provider, ['emit'], detached);
@@ -23,7 +23,7 @@ export function followEvents(provider: Members): void {
   }
 }
 
-/** Follows the `@EventPattern()` handlers of a controller. An interceptor would change when Nest calls them. */
+/** Wraps the `@EventPattern()` handlers, because an interceptor would change when Nest calls them. */
 export function followEventPatterns(prototype: Members, scanner: MetadataScanner): void {
   for (const name of scanner.getAllMethodNames(prototype)) {
     const method = prototype[name] as Method;

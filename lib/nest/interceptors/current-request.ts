@@ -9,18 +9,18 @@ type Outcome = 'pending' | 'success' | 'error';
 const requests = new AsyncContext<CurrentRequest>();
 
 /**
- * The request or message that the running code serves, as one `LockInterceptor` sees it. After a timeout and a retry,
- * the first attempt is abandoned, but the request around it is not.
+ * The request or message that the running code serves, as one pass through `LockInterceptor` sees it. After a timeout
+ * and a retry, the first pass is abandoned, but the one around it is not.
  */
 export class CurrentRequest {
   #isAbandoned = false;
   #outcome: Outcome = 'pending';
   #controller: AbortController | undefined;
   #stopListening: (() => void) | undefined;
-  /** Only the outermost pass has any. */
+  /** Only the outermost pass has listeners. */
   #listeners: Set<() => void> | undefined;
 
-  /** The moment before its first interceptor. */
+  /** The moment before the request's first interceptor. */
   readonly since: number;
 
   constructor(
@@ -34,54 +34,42 @@ export class CurrentRequest {
     return requests.get();
   }
 
-  /** The handler, if the request is for an HTTP route. */
   get routeHandler(): object | undefined {
     return httpResponseOf(this.context) && this.context.getHandler();
   }
 
   /**
-   * The state of this pass. The handler's outcome can become the response only while it is `active`.
-   *
-   * - `abandoned`: Nest or an interceptor has unsubscribed from this pass, or from one around it, before its outcome,
-   *   as on a disconnect or a timeout.
-   * - `finished`: the pass has delivered its outcome.
+   * A pass is `abandoned` if Nest or an interceptor has unsubscribed from it, or from an outer one, before its outcome.
+   * The handler's outcome can become the response only while it is `active`.
    */
   get state(): 'active' | 'abandoned' | 'finished' {
     if (this.#isAbandoned || this.outer?.state === 'abandoned') return 'abandoned';
     return this.hasFinished ? 'finished' : 'active';
   }
 
-  /** Whether the work of this pass has ended, even if it was abandoned before. */
+  /** Whether the work has ended, even after the pass was abandoned. */
   get hasFinished(): boolean {
     return this.#outcome !== 'pending';
   }
 
-  /** The outcome of the whole request, which is that of the outermost pass. A timeout makes it an `error`. */
+  /** The outcome of the outermost pass. A timeout makes it an `error`. */
   get outcome(): Outcome {
     return this.outer?.outcome ?? this.#outcome;
   }
 
-  /** Whether the caller has stopped waiting for the result, as after a timeout or a disconnect. */
   get hasLostCaller(): boolean {
     const { state, outcome, context } = this;
     return state === 'abandoned' || outcome === 'error' || (outcome === 'pending' && hasClientGivenUp(context));
   }
 
-  /**
-   * Calls `listener` whenever a pass of the request is abandoned or finishes.
-   *
-   * @returns a function that removes it
-   */
+  /** Calls `listener` whenever a pass is abandoned or finishes, until the returned function is called. */
   onChange(listener: () => void): () => void {
     if (this.outer) return this.outer.onChange(listener);
     const listeners = (this.#listeners ??= new Set()).add(listener);
     return () => void listeners.delete(listener);
   }
 
-  /**
-   * Starts to watch the client, once, for `abortOnDisconnect`. The signal aborts when the request is abandoned, or its
-   * HTTP client disconnects.
-   */
+  /** Returns a signal that aborts when the request is abandoned, or its HTTP client disconnects. */
   watchDisconnect(): AbortSignal {
     if (this.#controller !== undefined) return this.#controller.signal;
     const { signal } = (this.#controller = new AbortController());
@@ -120,16 +108,13 @@ export class CurrentRequest {
   }
 }
 
-/** Returns the object that `<ctx.…>` reads from, if there is a current request. */
+/** Returns the object that `<ctx.…>` reads. */
 export function currentRequestObject(): unknown {
   const request = requests.get();
   return request && requestObjectOf(request.context);
 }
 
-/**
- * Ends work whose response nobody awaits, with nginx's status 499 (Client Closed Request). It is an `HttpException`, so
- * that Nest does not log it as an error.
- */
+/** Ends work whose response nobody awaits, with nginx's status 499. Nest does not log an `HttpException`. */
 export class RequestAbandoned extends HttpException {
   constructor(message = 'another response was sent before the handler could start') {
     super(message, 499);

@@ -5,19 +5,13 @@ import { isEventHandler } from '../nest-internals.js';
 import { logFailedEvent, nameOf, logUndelivered, warnOfFailure } from './handler-log.js';
 import { httpResponseOf, isClientGone } from './transports.js';
 
-/** A handler of a gateway or a microservice. */
 export interface MessageHandler {
   readonly transport: 'ws' | 'rpc';
   readonly method: object;
-  /** The class and the method, for the log. */
   readonly name: string;
 }
 
-/**
- * Returns the error to throw for a handler. HTTP and GraphQL understand a `LockException` as it is.
- *
- * @param source what logs the error: see `handler-log.ts`
- */
+/** Converts an error for a handler's transport. HTTP and GraphQL understand a `LockException` as it is. */
 export async function exceptionFor(source: object, context: ExecutionContext, error: unknown): Promise<unknown> {
   if (!isLockException(error)) return error;
   const transport = context.getType();
@@ -32,9 +26,8 @@ export async function exceptionFor(source: object, context: ExecutionContext, er
 }
 
 /**
- * Returns the error to throw for the handler of a message. Gateways and microservices would report a `LockException`
- * as an internal error, so they get their own exception class. The error is also logged, because Nest would not log
- * it, and the sender may not await a reply.
+ * Gateways and microservices would report a `LockException` as an internal error, so they get their own exception
+ * class. It is also logged, because Nest would not log it, and the sender may not await a reply.
  */
 export async function messageExceptionFor(
   source: object,
@@ -66,15 +59,12 @@ async function exceptionClassOf(transport: 'ws' | 'rpc'): Promise<(new (error: o
     if (transport === 'ws') return (await import('@nestjs/websockets')).WsException;
     return (await import('@nestjs/microservices')).RpcException;
   } catch {
-    // Other libraries use these types without the packages.
+    // Other libraries use these context types without the packages.
     return undefined;
   }
 }
 
-/**
- * Returns a 400 exception if `cause` means that the request yields no valid key, and otherwise `undefined`. Any other
- * error of a key function may be a bug, which must remain a 500.
- */
+/** Converts an invalid key to a 400. Any other error of a key function may be a bug, and must remain a 500. */
 export function badRequestFor(cause: unknown): HttpException | undefined {
   if (!isLockError(cause, LockErrorCode.Key)) return undefined;
   return new BadRequestException('A value in the request is missing, invalid or too large', { cause });

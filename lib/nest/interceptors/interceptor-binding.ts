@@ -29,12 +29,10 @@ import { wrapMessageHandler } from './message-handler.js';
 
 const REQUIRES_REQUEST = Symbol.for('nestjs-distributed-lock:requires-request');
 
-/**
- * The interceptor that a decorator binds. Each position has an instance of its own, by which a retry is recognized.
- */
+/** Each position has its own instance, by which a retry is recognized. */
 class MethodInterceptor extends LockInterceptor {}
 
-/** Leaves the other handlers of its class as they are. */
+/** Leaves the unlocked handlers of its class alone. */
 class ClassInterceptor extends MethodInterceptor {
   override intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
     return lockIdsOf(context.getHandler()).length > 0 ? super.intercept(context, next) : next.handle();
@@ -43,26 +41,24 @@ class ClassInterceptor extends MethodInterceptor {
 
 const isBoundByDecorator = (interceptor: unknown): boolean => interceptor instanceof MethodInterceptor;
 
-/** Whether an interceptor is a `LockInterceptor` that no decorator of this package has bound. */
 export function isBoundByApplication(interceptor: unknown): boolean {
   return (
     interceptor === LockInterceptor || (interceptor instanceof LockInterceptor && !isBoundByDecorator(interceptor))
   );
 }
 
-/** Binds the interceptor to a decorated method, once. It has an effect only if Nest calls the method as a handler. */
+/** Has an effect only if Nest calls the method as a handler. */
 export function bindInterceptor(target: object, name: string | symbol, descriptor: PropertyDescriptor): void {
   if (!interceptorsOf(descriptor.value as object).some(isBoundByDecorator))
     UseInterceptors(new MethodInterceptor())(target, name, descriptor);
 }
 
-/** Records that a method reads the current request. */
 export function requireRequest(prototype: object, name: string | symbol, callSite: string): void {
   // Stored on the prototype, because another decorator may replace the function.
   Reflect.defineMetadata(REQUIRES_REQUEST, callSite, prototype, name);
 }
 
-/** Returns the location of a method that reads the current request, but has no interceptor to provide it. */
+/** Returns the call site of a method that reads the request, but has no interceptor to provide it. */
 export function unmetRequirement(prototype: object, name: string, method: object): string | undefined {
   const callSite = Reflect.getMetadata(REQUIRES_REQUEST, prototype, name) as string | undefined;
   if (callSite === undefined) return undefined;
@@ -72,12 +68,10 @@ export function unmetRequirement(prototype: object, name: string, method: object
 }
 
 /**
- * Puts the interceptor before each interceptor of a decorated handler, and before the handler. One at the outside
- * would not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
+ * Puts the interceptor before each interceptor of a decorated handler, and before the handler. An outermost one alone
+ * could not tell when an inner transaction has committed after a timeout in between.
  *
- * Removes it from the handlers of gateways and microservices that do not need it.
- *
- * @param abortOnDisconnect the module's default for that option
+ * Removes it from the message handlers that do not need it.
  */
 export function positionInterceptors(
   type: { readonly name: string; readonly prototype: object | null },
@@ -90,8 +84,7 @@ export function positionInterceptors(
   if (prototype === null) return;
   restoreLockMetadata(prototype, name, method);
   const hasOtherInterceptors = [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each));
-  // The lock of `super` is kept only if an interceptor may still commit, because the override cannot lock that key
-  // again while it is held.
+  // The lock of `super` is kept only if an interceptor may commit, because the override cannot take it again.
   if (hasOtherInterceptors || hasGlobalInterceptors) adoptOverriddenLocks(prototype, name, method);
   // The record of `super` needs the request, to compare its caller and its content.
   const overridesRecord = !hasRecordLease(method) && !isEventHandler(method) && inheritsRecordLease(prototype, name);
@@ -106,7 +99,7 @@ export function positionInterceptors(
     // Only the context shows whether a skipped gRPC call is to send a message or an empty stream.
     isGrpcHandler(method) ||
     locks.some((lock) => lock.shape !== 'promise') ||
-    // Only the context shows the content that such a parameter reads, which a repeat must have in common.
+    // Only the context shows what a custom parameter reads, which a repeat must match.
     (hasRecordLease(method) && !isEventHandler(method) && hasCustomParameter(type, name)) ||
     (transport === 'ws' && locks.some((lock) => lock.abortOnDisconnect ?? abortOnDisconnect));
 
@@ -119,7 +112,6 @@ export function positionInterceptors(
   }
 }
 
-/** Puts the interceptor before each global interceptor too, for the handlers that need it there. */
 export function bindBeforeGlobalInterceptors(config: ApplicationConfig): void {
   replaceGlobalInterceptors(config, (interceptors) => {
     const beforeRequestScoped = config.getGlobalRequestInterceptors().length > 0 ? [PASS_THROUGH] : [];
@@ -129,7 +121,7 @@ export function bindBeforeGlobalInterceptors(config: ApplicationConfig): void {
 
 const PASS_THROUGH: NestInterceptor = { intercept: (_context, next) => next.handle() };
 
-/** Combines the two interceptors into one, so that Nest has no further step for the other handlers. */
+/** Combines the two interceptors, so that other handlers get no further step. */
 function preceded(interceptor: NestInterceptor): NestInterceptor {
   if (isBoundByApplication(interceptor) || !hasMethod(interceptor, 'intercept')) return interceptor;
   const ours = new MethodInterceptor();
@@ -144,8 +136,7 @@ function preceded(interceptor: NestInterceptor): NestInterceptor {
 }
 
 /**
- * A lock must cover the commit of a global interceptor. A record must learn if that fails, which only a route can see
- * in its response.
+ * A lock must cover a global interceptor's commit. A record must learn of its failure, which a route's response shows.
  */
 function coversGlobalInterceptors(context: ExecutionContext): boolean {
   const handler = context.getHandler();

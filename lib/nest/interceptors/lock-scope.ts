@@ -3,9 +3,8 @@ import { AsyncContext } from '../../utils/async-context.js';
 import { lockIdsOf } from '../lock-metadata.js';
 
 /**
- * Passes the settled outcome of a handler on to its interceptors, and resolves when the lock is to be released.
- *
- * @returns whether the outcome is a result that has reached the caller as a success
+ * Passes a handler's outcome to its interceptors. Resolves when the lock is to be released, to whether the caller has
+ * received a success.
  */
 export type Deliver = (outcome: Promise<unknown>) => Promise<boolean>;
 
@@ -20,12 +19,11 @@ const scopes = new AsyncContext<LockScope>();
 const ignore = (): void => undefined;
 
 /**
- * Acquires the locks of a handler, and holds them after the handler has returned. The lease of an idempotency record is
- * one of them.
+ * Acquires the locks of a handler, including the lease of its idempotency record, and keeps them after it has returned.
  *
- * Scopes nest like the interceptors that they surround. A scope that closes passes its locks to the next one out, and
- * the outermost releases them, so they cover a transaction at any position. A retry opens a second scope in the same
- * outer one. It supersedes the first, whose locks are no longer kept, because the retry would wait for them.
+ * Scopes nest like their interceptors. A closing scope passes its locks outwards, and the outermost releases them, so
+ * they cover a transaction at any position. A retry opens a second scope in the same outer one. That releases the locks
+ * of the first, for which it would otherwise wait.
  */
 export class LockScope {
   readonly #locks: KeptLock[] = [];
@@ -38,12 +36,11 @@ export class LockScope {
     private readonly outer: LockScope | undefined,
   ) {}
 
-  /** Creates a scope for a call of a handler. */
   static around(handler: object, outer?: LockScope): LockScope {
     return new LockScope(outer?.lockIds ?? lockIdsOf(handler), outer);
   }
 
-  /** Returns the scope that is to acquire a lock. There is none for a service, or for a handler that calls itself. */
+  /** Returns the scope that acquires a lock. A service has none, and neither has a handler that calls itself. */
   static of(lockId: symbol): LockScope | undefined {
     const scope = scopes.get();
     return scope?.lockIds.includes(lockId) ? scope : undefined;
@@ -53,7 +50,7 @@ export class LockScope {
     return this.lockIds.length > 0;
   }
 
-  /** Whether a scope has been opened in this one, so that another one would be a retry. */
+  /** If so, another inner scope would be a retry. */
   get hasInner(): boolean {
     return this.#latestInner !== undefined;
   }
@@ -68,11 +65,7 @@ export class LockScope {
     else released.then(enter, enter);
   }
 
-  /**
-   * Runs the handler under one of its locks. Settles as soon as the handler has, while the scope keeps the lock.
-   *
-   * @param underLock runs a callback under that lock, with the keys that the handler's arguments give
-   */
+  /** Runs the handler under one of its locks, and settles with it, while the scope keeps the lock. */
   acquire(
     lockId: symbol,
     underLock: (body: LockBody<unknown>) => Promise<unknown>,
@@ -90,12 +83,12 @@ export class LockScope {
   }
 
   /**
-   * Settles with the outcome that `run` delivers, or with its own if it delivers none.
+   * Settles with the outcome that `run` delivers, or else with its own.
    *
    * @param run acquires the lock, runs the handler, awaits `deliver()`, and releases the lock
    */
   async hold(lockId: symbol, run: (deliver: Deliver) => Promise<unknown>): Promise<unknown> {
-    // The call has a scope of its own, because a decorator can retry it just as an interceptor can.
+    // The call has its own scope, because a decorator can retry it too.
     const scope = new LockScope(
       this.lockIds.filter((id) => id !== lockId),
       this,
@@ -110,12 +103,7 @@ export class LockScope {
     }
   }
 
-  /**
-   * Passes the locks to the outer scope, or releases them. Idempotent.
-   *
-   * @param hasSucceeded whether the code in this scope has ended without an error
-   * @returns the release, or `undefined` if there is nothing to wait for
-   */
+  /** Passes the locks to the outer scope, or returns their release. Idempotent. */
   close(hasSucceeded: boolean): Promise<unknown> | undefined {
     this.#isClosed = true;
     const locks = this.#locks.splice(0);
@@ -127,7 +115,7 @@ export class LockScope {
     return undefined;
   }
 
-  /** The nearest scope that is open, unless a scope on the way there has been superseded. */
+  /** The nearest open scope, unless a retry has superseded one on the way there. */
   get #keeper(): LockScope | undefined {
     if (!this.#isClosed) return this;
     const { outer } = this;
@@ -160,7 +148,7 @@ function markFailed(locks: KeptLock[]): KeptLock[] {
   return locks;
 }
 
-/** Releases locks from the inside out, like nested calls: a lock that was lost fails the call for those around it. */
+/** Releases locks from the inside out, like nested calls: a lost lock fails the call for the outer ones. */
 function releaseAll([innermost, ...others]: KeptLock[]): Promise<unknown> | undefined {
   return innermost?.release().then(
     () => releaseAll(others),

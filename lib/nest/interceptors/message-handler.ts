@@ -12,11 +12,10 @@ import { Relay } from './relay.js';
 const WRAPPED = Symbol.for('nestjs-distributed-lock:message-handler');
 
 /**
- * Lets the handler of a gateway or a microservice do without `LockInterceptor`. Repeated calls have no effect.
+ * Makes a message handler open its scope and convert its errors without `LockInterceptor`. Idempotent.
  *
  * With any interceptor, Nest calls a handler only when the transport subscribes to its result. A custom transport that
- * awaits the result never does, and neither does a gateway whose client has disconnected while a guard ran. The method
- * itself therefore opens the scope and converts the errors.
+ * awaits the result never does, and neither does a gateway whose client has disconnected while a guard ran.
  */
 export function wrapMessageHandler(prototype: object, methodName: string, handler: MessageHandler): void {
   const method = handler.method as Method;
@@ -63,8 +62,8 @@ function holdDuring(stream: Observable<unknown>, scope: LockScope, handler: Mess
       onUndelivered: (error) => logUndelivered(handler.method, handler.name, error),
     }).start(stream);
   });
-  // Nest subscribes in this turn of the event loop, unless the client has gone while the call waited for its lock.
-  // Work may already be in flight then, so a subscriber that leaves at once lets the relay decide when to release.
+  // Nest subscribes in this turn of the event loop, unless the client has left during the wait. Work may be in flight
+  // then, so a subscriber that leaves at once lets the relay decide when to release.
   setImmediate(() => {
     if (!isSubscribed) held.subscribe().unsubscribe();
   });

@@ -3,32 +3,27 @@ import { deferErrors } from '../../utils/deferred-errors.js';
 import { isThenable } from '../../utils/thenable.js';
 
 export interface RelayOptions {
-  /**
-   * When the source is unsubscribed after its subscriber has left. An unsubscription does not stop a query or a commit
-   * that is in flight, so work under a lock remains subscribed.
-   */
+  /** When to unsubscribe from the source after the subscriber has left. That stops no query or commit in flight. */
   readonly unsubscribe: 'immediately' | 'at-next-value' | 'never';
   /** Called when the subscriber leaves before the source has ended. */
   readonly onAbandoned?: () => void;
-  /** Called when the work has ended. The subscriber learns the outcome after the returned promise has settled. */
+  /** Called when the work has ended. The subscriber's outcome waits for the returned promise. */
   readonly release: (hasSucceeded: boolean) => Promise<unknown> | undefined;
-  /** Returns the error to pass on, or a promise of it. */
   readonly mapError: (error: unknown) => unknown;
-  /** Receives the error instead if the subscriber has left. */
   readonly onUndelivered: (error: unknown) => void;
 }
 
-/** Passes the outcome of a handler on to a subscriber, with the release between the work and the response. */
+/** Passes a handler's outcome to a subscriber, with the release between the work and the response. */
 export class Relay {
   readonly #subscription = new Subscription();
-  /** The latest value, while it is held back. */
+  /** The value that is held back. */
   #pending: { readonly value: unknown } | undefined;
-  /** The latest value, if it is a promise. Nest awaits it, so it is a part of the work. */
+  /** The latest value, if it is a promise. Nest awaits it, so it is part of the work. */
   #promise: Promise<unknown> | undefined;
   #hasEnded = false;
 
   constructor(
-    /** `undefined` once it is closed. It refers to the result, and the relay can outlive that in an async context. */
+    /** Cleared once it is closed, because it refers to the result, and an async context can keep the relay alive. */
     private subscriber: Subscriber<unknown> | undefined,
     private readonly options: RelayOptions,
   ) {}
@@ -54,7 +49,6 @@ export class Relay {
     );
   }
 
-  /** Unsubscribes from the source, and ends with an error. */
   fail(error: unknown): void {
     if (!this.#end()) return;
     this.#releaseAndThrow(error).catch((mapped: unknown) => {
@@ -64,8 +58,8 @@ export class Relay {
   }
 
   /**
-   * Holds a value back for a completion that follows at once. The last value is then sent after the release, and
-   * together with the completion, on which the clients of microservices depend.
+   * Holds a value back in case the completion follows at once. The last value is then sent after the release, together
+   * with the completion, as the clients of microservices require.
    */
   #next(value: unknown): void {
     this.#flush();
@@ -113,7 +107,6 @@ export class Relay {
     throw await this.options.mapError(error);
   }
 
-  /** Returns `false` if the source had already ended. */
   #end(): boolean {
     if (this.#hasEnded) return false;
     this.#hasEnded = true;

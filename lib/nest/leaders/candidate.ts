@@ -8,18 +8,14 @@ import { WakeSignal } from '../../utils/wake-signal.js';
 import { consume } from './hook-result.js';
 import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.decorator.js';
 
-/** A provider that takes part in an election. */
 export type Participant = object & Partial<OnLeadershipAcquired & OnLeadershipLost>;
 
-/**
- * The pause between two campaigns, as a fraction of the ttl. It lets others lead, and keeps a persistent error from
- * flooding the log.
- */
+/** The pause between two campaigns lets others lead, and keeps a persistent error from flooding the log. */
 const PAUSE_TTL_FRACTION = 1 / 3;
 
 const IDENTITY = Symbol('nestjs-distributed-lock:participant');
 
-/** This application instance's candidacy in one election, on behalf of all providers that take part in it. */
+/** This instance's candidacy in one election, on behalf of all its providers. */
 export class Candidate {
   readonly #participants = new Map<unknown, Participant>();
 
@@ -29,7 +25,7 @@ export class Candidate {
     private readonly onError: (what: string, error: unknown) => void,
   ) {}
 
-  /** Adds a provider, unless it was already added under another injection token. */
+  /** A provider counts once, even if it has several injection tokens. */
   add(participant: Participant): void {
     this.#participants.getOrInsert(identityOf(participant), participant);
   }
@@ -58,7 +54,7 @@ export class Candidate {
     }
   }
 
-  /** Runs one term. Resolves to whether it ended with the loss of the lock. */
+  /** Runs one term, and resolves to whether the lock was lost. */
   async #lead(lock: Lock, stepDown: () => void): Promise<boolean> {
     let wasDeposed = false;
     onAbort(lock.signal, () => (wasDeposed = !lock.held));
@@ -97,7 +93,6 @@ function identityOf(participant: Participant): unknown {
   return Reflect.get(participant, IDENTITY) ?? participant;
 }
 
-/** Returns whether an error merely reports that work was cancelled because the term ended. */
 function isCancellation(error: unknown, { key, signal }: Lock): boolean {
   if (!signal.aborted) return false;
   if (error === signal.reason || (error instanceof LockLostError && error.key === key)) return true;

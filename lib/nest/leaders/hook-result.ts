@@ -4,10 +4,8 @@ import { onAbort } from '../../utils/cancellation.js';
 import { isObservableInstance } from '../method-decorator.js';
 
 /**
- * Runs an Observable or a generator, whose code would otherwise never start, and discards its values. Any other result
- * is left alone: reading a `Readable` would take data from its consumer.
- *
- * @param signal ends the subscription at once, and a generator at its next `yield`
+ * Runs an Observable or a generator, which would otherwise never start, until `signal` aborts. Any other result is left
+ * alone: reading a `Readable` would take data from its consumer.
  */
 export async function consume(result: unknown, signal?: AbortSignal): Promise<void> {
   if (signal?.aborted) return;

@@ -5,10 +5,7 @@ import { asLeader, providersOf, type NestModule } from './leader-providers.js';
 
 type Listener = (modules: Iterable<NestModule>) => Promise<void>;
 
-/**
- * Reports the modules of an application once their providers exist. Nest runs no lifecycle hook in a lazy module and
- * emits no event for it, so `load()` is wrapped on the application's loader.
- */
+/** Reports modules once their providers exist. Nest has no hook or event for a lazy module, so `load()` is wrapped. */
 @Injectable()
 export class LazyModules {
   private readonly eager: ReadonlySet<NestModule>;
@@ -17,7 +14,6 @@ export class LazyModules {
   private loadsInFlight = 0;
   private listener: Listener | undefined;
 
-  /** @throws LockOptionsError if `LockModule` is itself lazy, and so is a leader */
   constructor(
     @Inject(ModulesContainer) private readonly container: ModulesContainer,
     @Inject(LazyModuleLoader) loader: LazyModuleLoader,
@@ -33,8 +29,8 @@ export class LazyModules {
   }
 
   /**
-   * Passes the modules so far to `listener`, and later each loaded module with its imports, which can repeat. `load()`
-   * waits for the listener, and rejects with its error.
+   * Passes the current modules to `listener`, and later each loaded module with its imports, which can repeat. `load()`
+   * awaits the listener.
    */
   subscribe(listener: Listener): Promise<void> {
     this.listener = listener;

@@ -5,7 +5,6 @@ import { electionCallSite, electionOf, type Election } from './leader-election.d
 export type NestModule = NonNullable<ReturnType<ModulesContainer['get']>>;
 type InstanceWrapper = ReturnType<DiscoveryService['getProviders']>[number];
 
-/** A provider or a controller with `@LeaderElection()`. */
 export interface LeaderProvider {
   readonly wrapper: InstanceWrapper;
   readonly election: Election;
@@ -16,7 +15,6 @@ export function providersOf({ providers, controllers }: NestModule): InstanceWra
   return [...providers.values(), ...controllers.values()];
 }
 
-/** Returns a provider with its election, if it has one. */
 export function asLeader(wrapper: InstanceWrapper): LeaderProvider | undefined {
   // With `useFactory` or `useValue`, the class shows in an instance, or in the token of a factory that has not run.
   const instance = instanceOf(wrapper);

@@ -1,5 +1,5 @@
-// No library reports the end of the transaction that the current async context is in. So the public methods that begin
-// one are wrapped, on the application's own instance.
+// No library reports the end of the current transaction, so the public methods that begin one are wrapped, on the
+// application's own instance.
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { isolationLevelIn, type Exit } from '../../sql-access/libraries/common/transactions.js';
@@ -13,7 +13,6 @@ import { watchDrivers } from './watch-drivers.js';
 
 const followed = new WeakSet<object>();
 
-/** Follows the transactions of a provider, or of its fields, if they belong to a known library. */
 export function followTransactions(instance: Members): void {
   if (follow(instance) || Symbol.iterator in instance) return;
   for (const field of Object.keys(instance).map((name) => fieldOf(instance, name)))
@@ -40,11 +39,11 @@ function followNestjsCls(host: Members): void {
     if (propagation === 'REQUIRES_NEW' || (needsOne && !isActive()))
       return runWithOwnExit(host, exit, () => runAsTransaction(method, args));
     if (!needsOne && propagation !== 'MANDATORY') return method(args);
-    // A listener has asked for a transaction, and gets its sender's. A call that outlasts that needs a new one.
+    // A listener has joined its sender's transaction. A call that outlasts that needs a new one.
     const again: Exit = (start) => call(host, 'withTransaction', 'REQUIRES_NEW', args.find(isObject) ?? {}, start);
     return replacingExit(host, again, () => method(args));
   });
-  // Its code does not see the writes of the transaction around it, and so counts as another one.
+  // Its callback does not see the writes of the enclosing transaction, so it counts as another one.
   wrap(host, ['withoutTransaction'], (method, args) =>
     isActive() && TransactionScope.current() ? runAsTransaction(method, args) : method(args),
   );
@@ -54,7 +53,7 @@ function followNestjsCls(host: Members): void {
 function begins(defaultLevel?: () => unknown, exit?: Exit): Around {
   return (method, args, self) => {
     const options = args.find(isObject);
-    // It is a savepoint, and so a part of that transaction. Sequelize and MikroORM name the transaction in an option.
+    // A savepoint is part of its transaction, which Sequelize and MikroORM name in an option.
     if ([self, options?.['transaction'], options?.['ctx']].some(isOpenTransaction)) return method(args);
     const level = args.find((arg) => typeof arg === 'string') ?? isolationLevelIn(args) ?? defaultLevel?.();
     if (args.some((arg) => typeof arg === 'function')) {
@@ -72,7 +71,6 @@ function begins(defaultLevel?: () => unknown, exit?: Exit): Around {
   };
 }
 
-/** Calls a method that runs a callback among its arguments in a transaction. */
 function runAsTransaction(method: (args: Args) => unknown, args: Args, level?: unknown): unknown {
   return Transaction.run((transaction) => {
     const noteBegin = expectBegin(level);

@@ -10,31 +10,30 @@ import { currentOwner, driverTransactionsOf, type DriverTransaction } from './wa
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;
 
-/** A query for the level that starts no snapshot, and the level of a server with its stock configuration. */
+/** Queries that start no snapshot, and the default level of each server. */
 const LEVELS = {
   postgres: { query: 'SHOW transaction_isolation', stock: 'read committed' },
-  // It reports only the default of the session. Before MariaDB 11.1, the variable has the second name.
+  // Reports only the session's default. Before MariaDB 11.1, the variable has the second name.
   mysql: {
     query: "SHOW SESSION VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation')",
     stock: 'repeatable read',
   },
 };
 
-/** A transaction that has begun. */
 export interface Begin {
   readonly tx: unknown;
   /** The level that its library has set. Otherwise, the server is asked once. */
   level?: unknown;
 }
 
-/** By the `Transaction` in which they have begun, or else by the `ExecutionContext` whose interceptor has. */
+/** By their owner: see {@link currentOwner}. */
 const begins = new WeakMap<object, Begin>();
 
-/** Returns a function that records the transaction which the running code is about to begin, if a lock can be in it. */
+/** Returns a function that records the transaction that is about to begin, if a lock can be in it. */
 export function expectBegin(level: unknown): ((tx: unknown) => void) | undefined {
   const owner = currentOwner();
   if (owner === undefined) return undefined;
-  // keepLocks() can have several, one after the other.
+  // keepLocks() can have several transactions in sequence.
   return (tx) => {
     if (openBeginOf(owner) === undefined && isOpenTransaction(tx)) begins.set(owner, { tx, level });
   };
@@ -46,10 +45,10 @@ export function openBeginOf(owner: object): Begin | undefined {
 }
 
 /**
- * Returns whether the level alone rules out a lock in the innermost SQL transaction of the running code. That is so for
- * `REPEATABLE READ`, and for PostgreSQL's `SERIALIZABLE` unless its driver shows whether it has a snapshot.
+ * Returns whether the level of the innermost SQL transaction rules out a lock. `REPEATABLE READ` does, and so does
+ * PostgreSQL's `SERIALIZABLE` unless the driver shows whether it has a snapshot.
  *
- * @param fallback returns that transaction if no library has reported one in an enclosing callback
+ * @param fallback returns that transaction if no library has reported one
  */
 export async function hasUnsafeLevel(fallback: () => Promise<Begin | undefined>): Promise<boolean> {
   const owner = enclosingTransactions().find((each) => each.isolationLevel ?? openBeginOf(each));
@@ -64,7 +63,6 @@ export async function hasUnsafeLevel(fallback: () => Promise<Begin | undefined>)
   return hasOneSnapshot(level, dialect === 'postgres' && watched.length === 0);
 }
 
-/** Returns whether a transaction keeps the snapshot of its first query. */
 export async function keepsSnapshot(transaction: DriverTransaction): Promise<boolean> {
   const { dialect } = transaction;
   return dialect === 'mongodb' || hasOneSnapshot(await levelOf(transaction), dialect === 'postgres');

@@ -5,6 +5,5 @@ import { mongodbTransactions } from './mongodb.js';
 
 export const LIBRARIES: readonly Transactions[] = [mongodbTransactions, ...SQL_TRANSACTIONS];
 
-/** Whether an object says that it is an open transaction. */
 export const isOpenTransaction = (db: unknown): boolean =>
   hasMembers(db) && LIBRARIES.some((library) => library.isOpen(db));

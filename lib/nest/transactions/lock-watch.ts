@@ -16,7 +16,7 @@ const POLL_INTERVAL_MS = 2;
 
 /** Checks one locked call against what the drivers show of its transactions. */
 export class LockWatch {
-  /** It stays `false` for a call that is exempt, or only re-enters its keys and is checked with their holder. */
+  /** Stays `false` for an exempt call, and for a reentrant one, which is checked with its holder. */
   #isWatched = false;
   #stale: Set<DriverTransaction> | undefined;
 
@@ -55,7 +55,7 @@ export class LockWatch {
     for (const key of keys) transaction.keys.find(backend, key)?.addWriter(transaction);
   }
 
-  /** Keeps a handler's lock for a commit that its interceptor does not await, as in `tap()`. The response goes on. */
+  /** Keeps a handler's lock for a commit that its interceptor does not await, without delaying the response. */
   async #keepWhile(isUnfinished: () => boolean, { store, keys }: Lock): Promise<void> {
     if (!isUnfinished()) return;
     const { engine } = this.runtime;

@@ -21,7 +21,7 @@ interface Mongoose {
   };
 }
 
-/** For a connection of Mongoose, whose `transaction()` also starts a session, and for a `MongoClient`. */
+/** Follows a `MongoClient`, or a Mongoose connection, whose `transaction()` also starts a session. */
 function follow(connection: unknown, begins: Begins): void {
   // With the option `transactionAsyncLocalStorage`, Mongoose keeps the session in the async context.
   const exit: Exit = (start) => {
@@ -57,7 +57,7 @@ export const mongodbDriver: Driver = {
       const refusal = admit(session)({ kind: 'commit' });
       if (refusal === undefined) return commit(args);
       await call(session as Members, 'abortTransaction');
-      // withTransaction() takes every error of a commit for one of the driver's.
+      // withTransaction() assumes that every error of a commit is the driver's.
       throw Object.assign(refusal, { hasErrorLabel: () => false });
     });
     // Nothing public precedes an operation. Each reads this getter as it starts, in the async context of its caller.

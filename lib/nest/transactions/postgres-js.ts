@@ -15,7 +15,7 @@ function onQuery(message: unknown): void {
 }
 
 function onBegin(message: { readonly mode: string }): Transaction | undefined {
-  // A library that is followed itself is beginning it.
+  // A followed library is beginning this transaction.
   if (TransactionScope.current()?.kind === 'hooks') return undefined;
   // A subscriber slows down every query.
   if (open.size === 0) queries.subscribe(onQuery);
@@ -32,7 +32,7 @@ function onEnd(message: unknown): void {
 let applications = 0;
 let unbind: () => void;
 
-/** @returns a function that stops following them. The channel would keep the modules of each test file in memory. */
+/** Returns a function that stops following, or the channel would keep the modules of each test file in memory. */
 export function followPostgresJs(): () => void {
   if ((applications += 1) === 1) {
     asyncStart.subscribe(onEnd);

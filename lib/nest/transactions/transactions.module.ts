@@ -10,7 +10,7 @@ import { watchDrivers, watchedDrivers } from './watch-drivers.js';
 
 const logger = escapingLogger('LockModule');
 
-/** Follows the transactions and the events of an application. Locks and idempotency share it. */
+/** Follows the transactions and the events of an application. */
 @Module({ imports: [DiscoveryModule, LockLifecycleModule] })
 export class LockTransactionsModule implements OnApplicationShutdown {
   private stopFollowing: (() => void) | undefined;
@@ -44,7 +44,6 @@ export class LockTransactionsModule implements OnApplicationShutdown {
   }
 }
 
-/** Follows each provider as soon as Nest has created it. */
 function followProviders(discovery: DiscoveryService): void {
   for (const provider of [...discovery.getProviders(), ...discovery.getControllers()]) {
     const follow = (): void => {

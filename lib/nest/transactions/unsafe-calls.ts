@@ -12,22 +12,20 @@ import { hasUnsafeLevel, openBeginOf, type Begin } from './isolation.js';
 import { isOpenTransaction } from './libraries.js';
 import { PASSED_UNFOLLOWED, RECORD_IN_TRANSACTION, UNSAFE_LEVEL } from './refusals.js';
 
-/** The usual names of a transaction in an object of options, a request or a repository. */
+/** The usual names of a transaction in options, a request or a repository. */
 const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');
 
 export interface LockUse {
   readonly keys: readonly string[];
   readonly options: LockOptions | undefined;
   readonly callSite: string;
-  /** Cancels the wait of a locked method. */
   readonly signal?: AbortSignal | undefined;
-  /** The arguments of a locked method. */
   readonly args?: readonly unknown[];
-  /** Set for the lock of a handler, which outlasts its interceptors, and so a transaction that they commit. */
+  /** Set for a handler, whose lock outlasts the transactions of its interceptors. */
   readonly handler?: CurrentRequest | undefined;
 }
 
-/** Rejects with `LockOptionsError` if the lock would end before the commit, or the snapshot can be older than it. */
+/** Rejects if the lock would end before the commit, or the snapshot can be older than the lock. */
 export function checkLock(runtime: LockRuntime, use: LockUse): Promise<void> | undefined {
   const { keys, callSite, args = [], handler } = use;
   const isFollowed = TransactionScope.current() !== undefined;
@@ -44,8 +42,8 @@ export function checkLock(runtime: LockRuntime, use: LockUse): Promise<void> | u
 }
 
 /**
- * Rejects with `LockOptionsError` if an idempotent call is in a transaction. Only the application knows whether a
- * rollback undoes the work: keeping the record could lose it, and deleting the record could repeat a charge.
+ * Rejects if an idempotent call is in a transaction. Only the application knows whether a rollback undoes the work:
+ * keeping the record could lose it, and deleting the record could repeat a charge.
  */
 export function checkRecord(callSite: string, args: readonly unknown[] = []): Promise<void> | undefined {
   if (enclosingTransactions().length > 0) return Promise.reject(optionError(callSite, RECORD_IN_TRANSACTION));
@@ -57,7 +55,7 @@ async function refuseIf(isUnsafe: Promise<unknown>, callSite: string, problem: s
   if (await isUnsafe) throw optionError(callSite, problem);
 }
 
-/** Returns the open transactions among the arguments and their fields, and the connections that may be one. */
+/** Includes the connections of mysql2, which may be in a transaction. */
 function transactionsIn(args: readonly unknown[]): object[] {
   const found: object[] = [];
   const add = (value: unknown): void => {

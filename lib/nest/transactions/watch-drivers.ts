@@ -10,10 +10,9 @@ const DRIVERS = [pgDriver, mysql2Driver, mongodbDriver];
 
 const seenFiles = new Set<string>();
 
-/** The names of the drivers that are watched. */
 export const watchedDrivers = new Set<string>();
 
-/** Watches each copy of a driver that has been loaded. It loads none, and finds none in a bundle. */
+/** Watches each loaded copy of a driver. It loads none, and finds none in a bundle. */
 export function watchDrivers(): void {
   // A bundler would replace an imported createRequire().
   const { cache } = process.getBuiltinModule('node:module').createRequire(process.execPath);

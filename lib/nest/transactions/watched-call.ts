@@ -15,15 +15,15 @@ const calls = new AsyncContext<WatchedCall>('call');
 interface WatchedCallOptions {
   readonly kind: 'lock' | 'record';
   readonly callSite: string;
-  /** Set for a handler, whose lock or record outlasts its interceptors, and so a transaction that they commit. */
+  /** Set for a handler, whose lock or record outlasts the transactions of its interceptors. */
   readonly handler: CurrentRequest | undefined;
   /** The transactions of drivers whose snapshot is older than its lock. */
   readonly stale?: ReadonlySet<object> | undefined;
-  /** Called when it works in a followed transaction. */
+  /** Called for each statement in a followed transaction. */
   readonly onWorkIn?: ((transaction: Transaction) => void) | undefined;
 }
 
-/** The body of a locked or idempotent call, as the statements that it sends see it. */
+/** The body of a locked or idempotent call, against which its statements are checked. */
 export class WatchedCall {
   readonly since = nextMoment();
   readonly transaction: Transaction | undefined = TransactionScope.current()?.transaction;
@@ -54,12 +54,12 @@ export class WatchedCall {
     while (this.outer?.hasEnded) this.outer = this.outer.outer;
   }
 
-  /** Returns the innermost call that has led to the running code. It may have ended. */
+  /** Returns the innermost enclosing call, which may have ended. */
   static current(): WatchedCall | undefined {
     return calls.get();
   }
 
-  /** Runs a body. It fails with the refusal of a statement, even if that was wrapped by an ORM, or caught. */
+  /** Fails with the refusal of a statement, even if an ORM has wrapped it or the body has caught it. */
   static async run<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
     const call = new WatchedCall(options);
     let result: T;

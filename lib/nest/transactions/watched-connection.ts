@@ -11,9 +11,7 @@ export interface DriverTransaction {
   readonly dialect: DriverConnection['dialect'];
   readonly tx: object;
   readonly since: number;
-  /** The `Transaction` in which it has begun, or else the `ExecutionContext` whose interceptor has begun it. */
   readonly owner: object | undefined;
-  /** The call in which it has begun. */
   readonly begunIn: WatchedCall | undefined;
   /** A lock under which it has worked, and before whose end it must commit. */
   lock?: WatchedCall;
@@ -25,23 +23,23 @@ export interface DriverTransaction {
 
 const connectionsOfOwner = new WeakMap<object, Set<WatchedConnection>>();
 
-/** Returns the owner of a transaction that the running code begins. */
+/**
+ * A transaction's owner is the `Transaction` in which it begins, or else the context of the interceptor that begins it.
+ */
 export const currentOwner = (): object | undefined =>
   TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
 
-/** Returns the connections that an owner has used. */
 export const connectionsOf = (owner: object | undefined): WatchedConnection[] => [
   ...((owner && connectionsOfOwner.get(owner)) ?? []),
 ];
 
-/** Returns the open transactions of an owner. */
 export function driverTransactionsOf(owner: object | undefined): DriverTransaction[] {
   return connectionsOf(owner).flatMap(({ open }) => (open && open.owner === owner ? [open] : []));
 }
 
 /** Follows the transactions of one connection, and refuses the statements that would defeat a lock or a record. */
 export class WatchedConnection {
-  /** Unless the connection is in a transaction, the one that its last statement may have begun. */
+  /** The open transaction, or else the one that the last statement may have begun. */
   #current: DriverTransaction | undefined;
 
   /** Whether a commit has been sent, and the connection has not been idle since. */
@@ -60,7 +58,7 @@ export class WatchedConnection {
   admit({ kind, level }: Step): Error | undefined {
     const { open, isCommitting } = this;
     if (kind === 'commit' || kind === 'rollback') {
-      // Not at the reply: the connection's next user can queue a statement before that.
+      // Cleared before the reply, because the connection's next user can queue a statement meanwhile.
       this.#current = undefined;
       this.#isCommitting = isCommitting || kind === 'commit';
       return open && kind === 'commit' ? refusalOfCommit(open) : undefined;
