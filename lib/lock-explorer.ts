@@ -20,9 +20,7 @@ import { refuseGrpcStream } from './nest/nest-internals.js';
 import { RunOnce } from './nest/run-once.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
 
-/**
- * Validates decorated methods at start-up against the module's configuration, which is unknown when a class is defined.
- */
+/** Validates decorated methods at start-up, because the module's options are unknown when a class is defined. */
 @Injectable()
 export class LockExplorer implements OnModuleInit, StartupParticipant {
   private initialTypes: ReadonlySet<unknown> = new Set();
@@ -42,11 +40,6 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
     this.initialTypes = new Set([...decoratedClasses(this.discovery, this.scanner)].map(({ type }) => type));
   }
 
-  /**
-   * @throws LockOptionsError if a method's store is missing or does not support its options, or if its options conflict
-   *   with the module's defaults, if every instance would run its schedule by accident, or if another `LockModule` has
-   *   different stores
-   */
   @RunOnce()
   onModuleInit(): Promise<void> {
     return this.shutdown.closeOnFailure(async () => {
@@ -57,8 +50,8 @@ export class LockExplorer implements OnModuleInit, StartupParticipant {
   }
 
   /**
-   * Checks the lazy modules that an `onModuleInit()` has loaded. Whether the scheduler sees those depends on the order
-   * of the hooks, and it is too late to claim their ticks.
+   * Checks the lazy modules that an `onModuleInit()` has loaded. Whether the scheduler sees their jobs depends on the
+   * order of the hooks, and it is too late to claim their ticks.
    */
   afterInit(): void {
     for (const decorated of decoratedClasses(this.discovery, this.scanner)) {

@@ -32,91 +32,64 @@ export interface LockModuleOptions extends Omit<
   'signal' | 'store' | 'template' | 'onContended' | 'mode' | 'permits'
 > {
   /**
-   * The default action when a key does not become free within `wait`: see {@link OnContended}. For a method with
-   * `@DistributedLock`, a function also receives the `ExecutionContext`, if any, and the method's arguments. Default
-   * `throw`.
+   * The default action when a key does not become free within `wait`: see {@link OnContended}. On a decorated method, a
+   * function also receives the method's arguments. Default `throw`.
    */
   readonly onContended?:
     'throw' | 'skip' | ((info: ContendedInfo & Partial<ContendedCall>, ...args: unknown[]) => unknown);
-  /**
-   * The store that keeps the locks, such as `redisStore({ url })`. Set either `store` or `stores`, unless `enabled` is
-   * `false`.
-   */
+  /** The store that keeps the locks. Set either `store` or `stores`, unless `enabled` is `false`. */
   readonly store?: LockStore;
   /** Several stores, by name. A lock selects one with its `store` option, and otherwise uses `defaultStore`. */
   readonly stores?: Readonly<Record<string, LockStore>>;
   /** The name of the store for locks that select none. Default: the store named `default`, or the only store. */
   readonly defaultStore?: string;
   /**
-   * Declares that the locks of this module have no key in common with those of another `LockModule.forRoot()` in the
-   * application. Otherwise both must have the same stores. Default `false`.
-   *
-   * Each `forRoot()` creates its own `LockService`. With a `@LeaderElection` provider, a second one always fails the
-   * start-up, because each module would elect a leader.
+   * Whether this module has no key in common with another `LockModule.forRoot()` of the application. Otherwise both
+   * must have the same stores. An application with `@LeaderElection()` can have only one module. Default `false`.
    */
   readonly independent?: boolean;
   /**
-   * How long the start-up retries a store that is unreachable or not ready. The first failure after that time ends
-   * the start-up, so with `0` nothing is retried. A wrong password, database or option never is. Default 30 s.
-   *
-   * The module logs an error as soon as it knows the cause, and then every few seconds, even with Nest's `bufferLogs`.
-   * It logs nothing if one server of a cluster is down but the others work.
-   *
-   * `0` suits tests: a refused connection is then reported within about a second. A server that does not respond is
-   * reported after the store's `connectTimeout`, and so is any failure of a ZooKeeper client that you pass in. Start-up
-   * code that blocks the event loop for longer than `connectTimeout` also fails an attempt.
+   * How long the start-up retries a store that is unreachable or not ready. A wrong password, database or option is
+   * never retried. `0` makes one attempt, which can still take the store's `connectTimeout`. Default 30 s.
    */
   readonly startupTimeout?: Duration;
   /**
-   * Whether to open each store on first use instead of at bootstrap, so that the application starts even if a store is
-   * unreachable. `IdempotencyModule` has the same option for its record stores. Default `false`.
-   *
-   * A wrong password is then noticed only at the first call, which also logs that the store is open. A script that only
-   * generates Swagger needs this option, or `{ preview: true }` in `NestFactory.create()`, to run without the store.
+   * Whether to open each store on first use, so that the application starts without it, as in a script that only
+   * generates Swagger. A wrong password is then noticed only at the first call. Default `false`.
    */
   readonly lazyConnect?: boolean;
   /**
-   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter
-   * fails with `LockShutdownError`, and the `lock.signal` of a holder aborts. Default 8 s.
+   * How long a call may wait for a key, and then hold it, during a shutdown. After that, a waiter fails with
+   * `LockShutdownError`, and a holder's `lock.signal` aborts. Default 8 s.
    */
   readonly shutdownTimeout?: Duration;
   /**
-   * Whether a SIGTERM that the application does not handle ends the process only once its calls have finished, within
-   * `shutdownTimeout`. New calls stay pending meanwhile. `false` applies to `IdempotencyModule` too. Default `true`.
+   * Whether a SIGTERM that the application does not handle waits up to `shutdownTimeout` for the calls in progress. New
+   * calls stay pending meanwhile. `false` applies to `IdempotencyModule` too. Default `true`.
    */
   readonly drainOnSigterm?: boolean;
   /**
-   * Limits on local hand-off: passing a released lock directly to a waiter in the same process, without a request to
-   * the store. When a limit is reached, the lock returns to the store so that other processes get their turn.
+   * Limits on passing a released lock directly to a waiter in the same process. At either limit, the lock returns to
+   * the store, so that other processes get their turn.
    *
-   * @experimental It tunes an optimisation, which can change in any release.
+   * @experimental It can change in any release.
    */
   readonly handOff?: {
-    /**
-     * The maximum number of additional callers that one lease may serve, in sequence or as a group of readers. From 0
-     * (no hand-off) to 1023. Default 100.
-     */
+    /** The maximum number of further callers that one lease serves, from 0 to 1023. Default 100. */
     readonly max?: number;
-    /** The period after the store granted a lease or a permit during which it may be handed off. Default 25 ms. */
+    /** The period after the store's grant in which a lease may be handed off. Default 25 ms. */
     readonly time?: Duration;
   };
   /**
-   * Whether a disconnect of the client, or the timeout of an interceptor, cancels the wait of a locked handler. It also
-   * aborts `lock.signal` of the handler and of the decorated methods that it calls, which still hold their locks until
-   * they end. It does not apply to the handlers of a microservice that have no interceptor. Default `false`.
-   *
-   * Unlike the decorator's option, it does not cancel the wait of a locked service, whose caller may already have done
-   * a part of the work.
+   * The default for the decorator's `abortOnDisconnect`. Unlike that option, it does not cancel the wait of a locked
+   * service, whose caller may already have done part of the work. It does not apply to the handlers of a microservice
+   * that have no interceptor. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
-  /**
-   * The label that identifies this process as a holder in stores and errors. 1 to 200 characters. Default
-   * `<hostname>:<pid>`.
-   */
+  /** The name of this process as a holder, in 1 to 200 characters. Default `<hostname>:<pid>`. */
   readonly instance?: string;
   /**
-   * A clock for tests, such as `manualClock()`. The store must use the same one. Default: the process's monotonic
-   * clock.
+   * A clock for tests, such as `manualClock()`, which the store must use too. Default: the monotonic clock.
    *
    * @experimental
    */
@@ -128,26 +101,19 @@ export interface LockModuleOptions extends Omit<
 /** Options that shape the module itself. With `forRootAsync()`, set them next to `useFactory`. */
 export interface LockModuleExtras {
   /**
-   * Whether the module is global, so that other modules can use locks without importing it. Default `true`.
-   *
-   * With `false`, keep the result of `forRoot()` in a constant, and import that into each module that uses locks.
+   * Whether other modules can use locks without importing this one. With `false`, keep the result of `forRoot()` in a
+   * constant, and import that wherever you need it. Default `true`.
    */
   readonly isGlobal?: boolean;
   /**
-   * Whether `LockInterceptor` wraps every handler. Handlers without a lock decorator then get `Retry-After` and
-   * the error format of their transport, and the services that they call can use `<ctx.…>` keys and
-   * `abortOnDisconnect`. This slows every request. Default `false`.
-   *
-   * Like any global interceptor, it does not apply to gateways, and applies to a microservice from
-   * `connectMicroservice()` only with `inheritAppConfig: true`.
+   * Whether `LockInterceptor` wraps every handler, for services that need the request. This slows every request. Like
+   * any global interceptor, it skips gateways, and `connectMicroservice()` without `inheritAppConfig: true`. Default
+   * `false`.
    */
   readonly interceptor?: boolean;
 }
 
-/**
- * The options of `LockModule.forRootAsync()`. Set `useFactory` to a function that returns the
- * {@link LockModuleOptions}, or `useClass` or `useExisting` to a {@link LockOptionsFactory}.
- */
+/** Options for `LockModule.forRootAsync()`. Set one of `useFactory`, `useClass` and `useExisting`. */
 export interface LockModuleAsyncOptions
   extends ConfigurableModuleAsyncOptions<LockModuleOptions, 'createLockOptions'>, LockModuleExtras {}
 
@@ -218,11 +184,9 @@ export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
   readonly stores: ReadonlyMap<string, LockStore>;
   /** Set if locking is disabled, so that a lock can name any store. */
   readonly createStore: (() => LockStore) | undefined;
-  /** The default lock options, including the name of the default store. */
   readonly defaults: LockDefaults;
 }
 
-/** @throws LockOptionsError that names the option, its value and what is allowed */
 export function resolveModuleOptions(options: LockModuleOptions, callSite = SHAPE.callSite): ResolvedModuleOptions {
   const values = readOptions({ ...SHAPE, callSite }, RULES, options);
   const stores = storesOf(values, options, callSite);

@@ -19,25 +19,17 @@ export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnD
 /** A {@link LockService} that its creator must close. */
 export interface StandaloneLockService extends LockService, AsyncDisposable {
   /**
-   * Waits up to `shutdownTimeout` for the calls in progress. Then refuses calls, releases the remaining locks, and
-   * closes the stores. Clients and pools that were passed to a store stay open. Idempotent. `await using` calls it at
-   * the end of the block.
+   * Waits up to `shutdownTimeout` for the calls in progress, releases the remaining locks, and closes the stores.
+   * Clients and pools that you passed in stay open. Idempotent.
    */
   close(): Promise<void>;
 }
 
 /**
- * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores.
+ * Creates a {@link LockService} without a Nest application, for migrations and scripts, and opens its stores. Close it
+ * with `await using` or `close()`. Decorators do not use it: they require `LockModule`.
  *
- * Decorators do not use this service: they require `LockModule`.
- *
- * @throws LockOptionsError if an option is invalid
  * @throws LockStoreError if a store cannot be opened within `startupTimeout`, unless `lazyConnect` is set
- * @example
- * ```ts
- * await using locks = await createLockService({ store: redisStore({ url }) });
- * await locks.withLock('migrations', { wait: '5m' }, () => migrate());
- * ```
  */
 export async function createLockService(options: StandaloneLockOptions): Promise<StandaloneLockService> {
   requireOptions(options, CALL_SITE, '{ store: redisStore({ … }) }');

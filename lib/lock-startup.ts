@@ -7,7 +7,7 @@ import type { ResolvedModuleOptions } from './lock-module-options.js';
 import { logLockEvents, publishEvents, startupLog } from './nest/event-reporting.js';
 import type { ShutdownParticipant } from './nest/shutdown.js';
 
-/** Creates the engine, attaches logging and telemetry, and opens the stores. Closes them again if that fails. */
+/** Creates the engine and opens its stores, which it closes again if that fails. */
 export async function startRuntime(options: ResolvedModuleOptions, logger: Log | false): Promise<LockRuntime> {
   const { stores, createStore, instance, handOff, lazyConnect, startupTimeout, clock, telemetry, defaults } = options;
   const engine = new LockEngine({ stores, createStore, label: instance, handOff, clock });
@@ -27,7 +27,6 @@ export async function startRuntime(options: ResolvedModuleOptions, logger: Log |
   return new LockRuntime(engine, defaults);
 }
 
-/** Adapts a runtime to `Shutdown`. Its `close()` logs a warning for each job that it cuts off. */
 export function participantOf(
   runtime: LockRuntime,
   { shutdownTimeout, drainOnSigterm }: ResolvedModuleOptions,

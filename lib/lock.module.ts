@@ -60,9 +60,7 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
   )
   .build();
 
-/**
- * The injection token of the module's options, for tests that replace them: `.overrideProvider(LOCK_MODULE_OPTIONS)`.
- */
+/** The injection token of the module's options, for `overrideProvider()` in tests. */
 export const LOCK_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
 
 function configuredProviders(): Provider[] {
@@ -116,13 +114,8 @@ function storesByName({ engine, defaults }: LockRuntime): Map<string, AnyNamedSt
  * Provides `LockService` and enables the lock decorators. Import `LockModule.forRoot({ store })` once, in the root
  * module. Feature modules need not import it, but may import `LockModule` without options.
  *
- * The module opens its stores before any provider that injects `LockService` is created. It grants locks throughout the
- * shutdown, and closes its stores after the application's last hook.
- *
- * An object from `useFactory` or `useValue` can use its locks from `onModuleInit()` on, if its application has only one
- * `LockModule`. A test must close each application before it starts the next, or such an object can use the locks of
- * the wrong one. Register a request-scoped or transient factory under its class, so that the module recognizes its
- * objects.
+ * The stores open before any provider that injects `LockService` is created, and close after the application's last
+ * hook.
  */
 @Module({
   providers: [
@@ -135,24 +128,17 @@ function storesByName({ engine, defaults }: LockRuntime): Map<string, AnyNamedSt
   exports: [LockService],
 })
 export class LockModule extends definition.ConfigurableModuleClass {
-  /**
-   * Configures the module with static options. Their values are validated when the application starts.
-   *
-   * @throws LockOptionsError if `options` is not an object
-   */
+  /** Configures the module with static options, which are validated when the application starts. */
   static override forRoot(options: LockModuleOptions & LockModuleExtras): DynamicModule {
     requireOptions(options, 'LockModule.forRoot()', '{ store: redisStore({ url }) }');
     return super.forRoot(options);
   }
 
   /**
-   * Configures the module with options from a factory, which can inject providers such as `ConfigService`.
+   * Configures the module with options from a factory, which can inject singletons such as `ConfigService`.
    *
-   * The locks do not exist while the factory runs, so it must not call a locked method. It cannot inject a
-   * request-scoped provider, or one that injects `LockService`. The latter is a circular dependency, for which Nest 10
-   * and 11 print no error.
-   *
-   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
+   * The factory must not call a locked method, or inject a provider that injects `LockService`. That is a circular
+   * dependency, for which Nest 10 and 11 print no error.
    */
   static override forRootAsync(options: LockModuleAsyncOptions): DynamicModule {
     requireOptionsSource('LockModule', '{ store: redisStore({ url }) }', options);

@@ -32,23 +32,20 @@ export class LockService {
 
   /** @internal */
   constructor(runtime: LockRuntime) {
-    // Keeps the internals out of logs and snapshots. A `#private` field could not be read through an instrumentation's
-    // Proxy.
+    // Hidden from logs and snapshots. A `#private` field could not be read through an instrumentation's Proxy.
     Object.defineProperty(this, 'runtime', { value: runtime, enumerable: false });
   }
 
   /**
-   * Acquires a key that the caller must release. Prefer {@link withLock}, which releases it when the work has ended.
-   * With `await using lock = await locks.acquire(key)`, write `return await`: a plain `return this.charge(id)` releases
-   * the lock before the charge has ended. A key that is acquired in a transaction stays locked until that has ended.
+   * Acquires a key that the caller must release. Prefer {@link withLock}. In a transaction, the key stays locked until
+   * that has ended.
    *
-   * Keep a reference to the lock: once it has been garbage-collected, it expires. If it lasts as long as the
-   * application, release it in `onModuleDestroy()`. Otherwise it delays `onApplicationShutdown()` by `shutdownTimeout`.
+   * With `await using`, write `return await`: a plain `return this.charge(id)` releases the lock before the charge has
+   * ended. Keep a reference to the lock, which expires once it has been garbage-collected.
    *
    * @throws LockContendedError if another owner holds the key for longer than `wait`
    * @throws LockReentrancyError if that owner is the caller's own async call chain
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
-   * @throws LockKeyError, LockOptionsError for invalid input
    */
   async acquire(key: string, options?: AcquireOptions): Promise<Lock> {
     return acquire(this.runtime, key, options, 'acquire()');
@@ -65,19 +62,15 @@ export class LockService {
   }
 
   /**
-   * Takes over a lock from `lock.detach()`, in any process that uses the same store under the same name. The caller
-   * must release it, or detach it again. The lock gets a new lease and a larger fencing token. The call does not wait:
-   * it sends one request for each key.
+   * Takes over a lock from `lock.detach()`, in any process that has the same store under the same name. The lock gets a
+   * new lease and a larger fencing token, and the caller must release or detach it.
    *
-   * After `LockUnavailableError`, try the same handle again: it succeeds, or throws `LockLostError`. If the first of
-   * several keys is lost, the others stay taken until they expire, because a concurrent call may be resuming them. A
-   * failover that loses recent writes can undo this call, and the handle is then valid again.
+   * If the first of several keys is lost, the others stay locked until they expire, because a concurrent call may be
+   * resuming them. A failover that loses recent writes can make a used handle valid again.
    *
-   * @throws LockLostError if the lock has expired or was released, if the handle was already resumed, or if
-   *   release 0.1.0 locked an ID only in upper case
-   * @throws LockUnavailableError if the store does not reply. The handle may be spent, in which case the lock is
-   *   released
-   * @throws LockOptionsError for a malformed handle, or a store that cannot pass locks between processes
+   * @throws LockLostError if the lock has expired or was released, or the handle was already resumed
+   * @throws LockUnavailableError if the store does not reply. Retry with the same handle: that succeeds, or throws
+   * `LockLostError`
    * @experimental It can change in any release.
    */
   resume(handle: string, options?: ResumeOptions): Promise<Lock> {
@@ -85,22 +78,14 @@ export class LockService {
   }
 
   /**
-   * Runs `body` while holding one key, or all of several keys, and returns its result. A loss of the lock does not
-   * change the body's result or error, unless `onLost` is `'throw'`. In a transaction, an exclusive lock lasts until
-   * the commit or rollback.
-   *
-   * If the store does not reply to the release, the result is returned once that request has timed out.
-   *
-   * With `onContended: 'skip'`, a skipped call counts as done for an idempotent call around it.
+   * Runs `body` while holding one key, or all of several keys, and returns its result. Losing the lock does not change
+   * that result, unless `onLost` is `'throw'`. In a transaction, an exclusive lock lasts until the commit or rollback.
    *
    * @throws LockContendedError if another owner holds a key for longer than `wait` (see `onContended`)
    * @throws LockReentrancyError if that owner is the caller's own async call chain (see `reentrant`)
    * @throws LockUnavailableError if the store fails or does not reply within `wait`
-   * @throws LockLostError if a key is lost before the body starts, or a reentrant call finds its ancestor's lock lost
-   * @throws LockOptionsError if `body` returns an Observable or an async generator, which can run after the release.
-   *   A Subject is allowed, and so is the result of `ClientProxy.emit()` without `pipe()`
-   * @throws LockOptionsError in a transaction with `REPEATABLE READ`, whose snapshot can be older than the lock
-   * @throws LockKeyError, LockOptionsError for invalid input
+   * @throws LockLostError if a key is lost before `body` starts
+   * @throws LockOptionsError if `body` returns an Observable or an async generator, which could run after the release
    */
   withLock<T>(keys: string | readonly string[], body: LockBody<T>): Promise<T>;
   withLock<T>(
@@ -130,18 +115,15 @@ export class LockService {
   }
 
   /**
-   * Runs one tick of a job on the first instance that claims it. This is `@OnOneInstance()` for jobs that are named at
-   * run time. In a `CronJob` that you create yourself, catch its errors: not every version of `cron` handles them.
+   * Runs one tick of a job on the first instance that claims it, like `@OnOneInstance()` with a key chosen at run time.
    *
-   * With `catchUp` or `retries`, `body` also runs for earlier ticks and for retries, which {@link currentTick} tells
-   * apart. The call then ends when its tick has succeeded or has no retry left, at a pause or a shutdown, or when a
-   * later call takes over a tick that still waits. While the job is paused or has failed ticks, the process keeps the
-   * latest `body`, and calls it after {@link resumeJob} or {@link rerunJob}.
+   * With `catchUp` or `retries`, `body` also runs for earlier ticks and retries, so read {@link currentTick}. The call
+   * then ends when its tick has succeeded or has no retry left, at a pause or a shutdown, or when a later call takes
+   * its tick over. The process keeps the latest `body` for {@link resumeJob} and {@link rerunJob}.
    *
    * @returns the result of `body`, or `undefined` if this call skipped the tick
    * @throws LockUnavailableError if the store fails until `maxDelay` after the scheduled time
-   * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
-   * @throws LockKeyError, LockOptionsError for invalid input, such as a tick that is more than `maxClockSkew` ahead
+   * @throws LockOptionsError if the tick is more than `maxClockSkew` ahead
    */
   async runJob<T>(key: string, options: RunJobOptions, body: () => T | Promise<T>): Promise<T | undefined> {
     const { given, run } = optionsAndBody<RunJobOptions, typeof body>(options, body, 'runJob');
@@ -149,20 +131,16 @@ export class LockService {
   }
 
   /**
-   * Returns whether a durable job is paused, and its failed ticks. Like the next three methods, it works in any
-   * process, and finds the job in whichever store has it.
+   * Returns whether a durable job is paused, and its failed ticks. Without `store`, it searches all stores.
    *
    * @throws LockOptionsError if no durable job has the key
-   * @throws LockUnavailableError if the store fails or does not reply
    */
   async inspectJob(key: string, options?: { readonly store?: string }): Promise<JobStatus> {
     return (await OperatedJob.find(this.runtime, key, options, 'inspectJob()')).status();
   }
 
   /**
-   * Asks for one more run of a failed tick, and does not wait for it. An instance that has the job starts it within
-   * seconds, or after the job's current run or pause. A success removes the tick from the list. A failure is not
-   * retried.
+   * Requests one more run of a failed tick, without waiting for it. A failure of that run is not retried.
    *
    * @throws LockOptionsError if {@link inspectJob} does not list the tick
    */
@@ -172,8 +150,8 @@ export class LockService {
   }
 
   /**
-   * Keeps all instances from starting the ticks, retries and reruns of a durable job, also after a deploy. A run that
-   * has started goes on, and so do direct calls of the method.
+   * Pauses a durable job on all instances, also across deploys. A run in progress continues, and direct calls still
+   * run.
    */
   async pauseJob(key: string, options?: { readonly store?: string }): Promise<void> {
     await (await OperatedJob.find(this.runtime, key, options, 'pauseJob()')).pause();
@@ -185,8 +163,8 @@ export class LockService {
   }
 
   /**
-   * Lists the durable jobs that are paused or have failed ticks, at most `limit` of them (default 100). It costs as
-   * much as {@link list}. Without `store`, it looks in all stores.
+   * Lists up to `limit` (default 100) durable jobs that are paused or have failed ticks. Without `store`, it searches
+   * all stores. It costs as much as {@link list}.
    */
   async listJobs(options: ListOptions = {}): Promise<JobStatus[]> {
     return listJobs(this.runtime, readListOptions(options, 'listJobs()'));
@@ -198,11 +176,8 @@ export class LockService {
   }
 
   /**
-   * Returns the innermost lock that the current async call chain holds, or its lock on `key` if one is given. Returns
-   * `undefined` if there is none.
-   *
-   * Only locks from {@link withLock} and decorated methods count; a lock from {@link acquire} belongs to no call chain.
-   * A lost lock is still returned, so `current()?.throwIfLost()` detects the loss.
+   * Returns the innermost lock of the current async call chain, or its lock on `key`. A lock from {@link acquire}
+   * belongs to no call chain. A lost lock is still returned, so `current()?.throwIfLost()` detects the loss.
    */
   current(key?: string): Lock | undefined {
     return this.runtime.engine.chain.current(key);
@@ -210,16 +185,12 @@ export class LockService {
 
   /**
    * Waits until this process is elected leader, then runs `body` and returns its result. The term ends, and
-   * `lock.signal` aborts, when `body` finishes or calls `lock.release()`, when the lock is lost, or when shutdown
+   * `lock.signal` aborts, when `body` ends or calls `lock.release()`, when the lock is lost, or when the shutdown
    * begins.
    *
-   * For a provider that campaigns for the lifetime of the application, use `@LeaderElection()`.
-   *
-   * @param key the name of the election. It is also the lock key, so do not use it for other locks.
+   * @param key the name of the election. It is also the lock key, so do not use it for other locks
    * @param options as for {@link acquire}, except that `wait` defaults to `Infinity`, and `template` to the key
    * @throws LockShutdownError if the application shuts down during the wait
-   * @throws the `reason` of `options.signal` if it aborts during the wait
-   * @throws LockOptionsError if `body` returns an Observable or an async generator, as for {@link withLock}
    */
   campaign<T>(key: string, options: CampaignOptions | undefined, body: LockBody<T>): Promise<T>;
   campaign<T>(key: string, body: LockBody<T>): Promise<T>;
@@ -230,10 +201,7 @@ export class LockService {
   }
 
   /**
-   * Returns the holders and waiters of a key, or `undefined` if the key is free. For the key of an election, the holder
-   * is the leader.
-   *
-   * @throws LockUnavailableError if the store fails or does not reply
+   * Returns the holders and waiters of a key, or `undefined` if it is free. The holder of an election is its leader.
    */
   async inspect(key: string, options?: { readonly store?: string }): Promise<LockInspection | undefined> {
     const checked = checkKey(key, 'inspect()');
@@ -241,13 +209,10 @@ export class LockService {
   }
 
   /**
-   * Lists the keys that are currently held, in no particular order, and at most `limit` of them (default 100). The
-   * claims of jobs are not locks, and are not listed. Some stores truncate keys to 1,000 characters.
+   * Lists up to `limit` (default 100) held keys, in no particular order, and without the claims of jobs. Some stores
+   * truncate keys to 1,000 characters. It may examine every held key, so keep it out of the request path.
    *
-   * It may examine every held key, so keep it out of the request path. Redlock does not support it.
-   *
-   * @throws LockOptionsError if the store cannot list its keys
-   * @throws LockUnavailableError if the store fails or does not reply
+   * @throws LockOptionsError if the store cannot list its keys, as with Redlock
    */
   async list(options: ListOptions = {}): Promise<LockInspection[]> {
     const { store, ...request } = readListOptions(options);
@@ -255,19 +220,14 @@ export class LockService {
   }
 
   /**
-   * Releases a key regardless of who holds it. This is for an operator who knows that the holder is gone. A holder that
-   * is still running learns of the loss by its next renewal.
+   * Releases a key, whoever holds it, and returns whether it was held. Use it only if you know that the holder is gone.
    *
-   * Until then, that holder can still pass the lock to callers in its process, with fencing tokens that are smaller
-   * than the new holder's. A call that locks further keys can receive a larger one, so compute a write from a fenced
-   * read.
+   * A running holder learns of the loss by its next renewal. Until then, it can pass the lock to callers in its
+   * process, with stale fencing tokens. One that locks further keys can even receive a larger token than the new
+   * holder's, so compute a write from a fenced read.
    *
-   * The holder's process also keeps refusing calls with `wait: 0`, even if only a `minHold` is left. It learns of the
-   * release about a second after one of its calls has asked for the key. That takes longer if more than 50 of its keys
-   * are contended.
-   *
-   * @returns whether the key was held
-   * @throws LockUnavailableError if the store fails or does not reply
+   * That process also keeps refusing calls with `wait: 0`, even if only a `minHold` is left, until about a second after
+   * the first such call.
    */
   async forceRelease(key: string, options?: { readonly store?: string }): Promise<boolean> {
     const checked = checkKey(key, 'forceRelease()');
@@ -275,7 +235,7 @@ export class LockService {
     return this.runtime.engine.admin.forceRelease(backend, checked);
   }
 
-  /** The label of this process as a holder: the module's `instance` option, or the host name and process id. */
+  /** The name of this process as a holder, from the module's `instance` option. */
   get instance(): string {
     return this.runtime.engine.label;
   }
@@ -285,12 +245,7 @@ export class LockService {
     return this.runtime.backend(options, 'guarantees()').store.guarantees;
   }
 
-  /**
-   * Subscribes to a lock event. An error thrown by the listener is logged, and does not affect the lock.
-   *
-   * @returns a function that unsubscribes
-   * @throws LockOptionsError if the event is unknown, or `listener` is not a function
-   */
+  /** Subscribes to a lock event, and returns a function that unsubscribes. A listener's error is only logged. */
   on<E extends LockEventName>(event: E, listener: LockEventListener<E>): () => void {
     return this.runtime.engine.events.on(event, listener);
   }
