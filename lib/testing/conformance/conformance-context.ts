@@ -5,6 +5,7 @@ import {
   type AcquireRequest,
   type AcquireResult,
   type LockStore,
+  type RenewOutcome,
   type StoreHold,
 } from '../../core/contract/index.js';
 import { ownerToken } from '../../core/engine/backend/owner-token.js';
@@ -132,9 +133,13 @@ export class ConformanceContext {
     return store.transfer?.({ key, from, owner: ownerToken(), label: 'conformance', ttl });
   }
 
+  async renew(store: LockStore, hold: StoreHold, ttl = this.longTtl): Promise<RenewOutcome | undefined> {
+    return (await store.renew?.([{ hold, ttl }]))?.[0];
+  }
+
   /** Shortens a lease and lets it expire. Acquiring with so short a ttl could fail on a slow machine. */
   async expire(store: LockStore, hold: StoreHold): Promise<StoreHold> {
-    await store.renew?.([{ hold, ttl: this.ms(100) }]);
+    await this.renew(store, hold, this.ms(100));
     await this.sleep(200);
     return hold;
   }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { LockStore, RenewOutcome, StoreHold } from '../../core/contract/index.js';
+import type { StoreHold } from '../../core/contract/index.js';
 import type { ConformanceSuite } from './conformance-suite.js';
 
 export function leases(suite: ConformanceSuite): void {
@@ -47,7 +47,7 @@ export function leases(suite: ConformanceSuite): void {
     test('extends the lease and updates validUntil', async (context, key, a, b) => {
       const hold = await context.take(a, key, { ttl: context.ms(1_500) });
       const before = hold.validUntil;
-      assert.equal(await renew(a, hold, context.longTtl), 'renewed');
+      assert.equal(await context.renew(a, hold), 'renewed');
       assert.ok(hold.validUntil > before);
       assert.ok(hold.validUntil <= performance.now() + context.longTtl);
       await context.sleep(1_600);
@@ -58,7 +58,7 @@ export function leases(suite: ConformanceSuite): void {
     test('counts the ttl from now, so it can shorten a lease', async (context, key, a, b) => {
       const hold = await context.take(a, key);
       const ttl = context.longTtl / 2;
-      assert.equal(await renew(a, hold, ttl), 'renewed');
+      assert.equal(await context.renew(a, hold, ttl), 'renewed');
       assert.ok(hold.validUntil <= performance.now() + ttl);
       await context.expire(a, hold);
       await context.completes(context.take(b, key, { wait: true }), 'the shortened lease to expire');
@@ -67,7 +67,7 @@ export function leases(suite: ConformanceSuite): void {
     test('never revives an expired lease', async (context, key, a, b) => {
       const hold = await context.expire(a, await context.take(a, key));
       const before = hold.validUntil;
-      assert.equal(await renew(a, hold, context.longTtl), 'lost');
+      assert.equal(await context.renew(a, hold), 'lost');
       assert.equal(hold.validUntil, before);
       assert.equal(await b.inspect(key), undefined);
       await context.take(b, key);
@@ -76,7 +76,7 @@ export function leases(suite: ConformanceSuite): void {
     test("does not change a successor's lock or lease", async (context, key, a, b) => {
       const late = await context.expire(a, await context.take(a, key));
       const next = await context.take(b, key, { wait: true });
-      assert.equal(await renew(a, late, context.ms(100)), 'lost');
+      assert.equal(await context.renew(a, late, context.ms(100)), 'lost');
       await context.sleep(200);
       assert.equal(await next.release(), true);
     });
@@ -85,7 +85,7 @@ export function leases(suite: ConformanceSuite): void {
       const slow = await context.expire(a, await context.take(a, key));
       const next = await context.completes(context.take(b, key, { wait: true }), 'the takeover');
       assert.equal(await next.release(), true);
-      assert.equal(await renew(a, slow, context.longTtl), 'lost');
+      assert.equal(await context.renew(a, slow), 'lost');
       assert.equal(await a.inspect(key), undefined);
     });
 
@@ -99,7 +99,7 @@ export function leases(suite: ConformanceSuite): void {
         for (const end of ends) {
           const hold = await context.take(store, context.key(), { mode });
           await end(hold);
-          assert.equal(await renew(store, hold, context.longTtl), 'lost');
+          assert.equal(await context.renew(store, hold), 'lost');
           assert.equal(await store.inspect(hold.key), undefined);
         }
       }
@@ -108,8 +108,8 @@ export function leases(suite: ConformanceSuite): void {
     test('does not keep a key that is released concurrently', async (context, key, store) => {
       for (let round = 0; round < 50; round += 1) {
         const hold = await context.take(store, key);
-        const renewedFirst = round % 2 === 0 ? renew(store, hold, context.longTtl) : undefined;
-        const [released] = await Promise.all([hold.release(), renewedFirst ?? renew(store, hold, context.longTtl)]);
+        const renewedFirst = round % 2 === 0 ? context.renew(store, hold) : undefined;
+        const [released] = await Promise.all([hold.release(), renewedFirst ?? context.renew(store, hold)]);
         assert.equal(released, true);
         assert.equal(await store.inspect(key), undefined);
       }
@@ -131,9 +131,4 @@ export function leases(suite: ConformanceSuite): void {
       assert.deepEqual(await store.renew?.([]), []);
     });
   });
-}
-
-async function renew(store: LockStore, hold: StoreHold, ttl: number): Promise<RenewOutcome | undefined> {
-  const outcomes = await store.renew?.([{ hold, ttl }]);
-  return outcomes?.[0];
 }

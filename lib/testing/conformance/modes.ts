@@ -249,7 +249,7 @@ function permits(suite: ConformanceSuite): void {
       const mode = modeOf(5);
       const first = await context.take(a, key, { mode });
       const strict = await context.take(a, key, { mode: modeOf(2) });
-      for (const hold of [strict, first]) await a.renew?.([{ hold, ttl: context.longTtl }]);
+      for (const hold of [strict, first]) await context.renew(a, hold);
       assert.equal(await context.attempt(b, key, { mode }), undefined);
       await first.release();
       await context.take(b, key, { mode });

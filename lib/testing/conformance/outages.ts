@@ -95,17 +95,13 @@ export function outages(suite: ConformanceSuite): void {
       async (context, cause, key, store) => {
         const hold = await context.take(store, key);
         const { validUntil } = hold;
+        const renewOnce = () => context.renew(store, hold).catch(() => 'unknown');
         const end = await cause();
         const outcome = await context.completes(renewOnce(), 'renew() to give up');
         assert.equal(outcome, 'unknown');
         assert.equal(hold.validUntil, validUntil);
         await end();
         await context.eventually(async () => (await renewOnce()) === 'renewed', 'a renewal to get through');
-
-        async function renewOnce(): Promise<string | undefined> {
-          const outcomes = await store.renew?.([{ hold, ttl: context.longTtl }]).catch(() => ['unknown']);
-          return outcomes?.[0];
-        }
       },
     );
   });
