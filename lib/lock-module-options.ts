@@ -168,19 +168,9 @@ const RULES = {
   ...LOCK_DEFAULTS,
 } satisfies RulesFor<LockModuleOptions & LockModuleExtras>;
 
-type Own =
-  | 'independent'
-  | 'startupTimeout'
-  | 'lazyConnect'
-  | 'abortOnDisconnect'
-  | 'shutdownTimeout'
-  | 'drainOnSigterm'
-  | 'handOff'
-  | 'instance'
-  | 'clock'
-  | 'telemetry';
+type Omitted = keyof typeof LOCK_DEFAULTS | keyof LockModuleExtras | 'store' | 'stores' | 'defaultStore';
 
-export interface ResolvedModuleOptions extends Pick<Values<typeof RULES>, Own> {
+export interface ResolvedModuleOptions extends Omit<Values<typeof RULES>, Omitted> {
   readonly stores: ReadonlyMap<string, LockStore>;
   /** Set if locking is disabled, so that a lock can name any store. */
   readonly createStore: (() => LockStore) | undefined;
