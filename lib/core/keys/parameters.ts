@@ -142,9 +142,7 @@ function namesIn(
 
 /** Reads an element by iterating, as destructuring does. Indexing gives different results for strings and sets. */
 function itemAt(position: number, items: Iterable<unknown>): unknown {
-  let index = 0;
-  for (const item of items) if (index++ === position) return item;
-  return undefined;
+  return Iterator.from(items).find((_, index) => index === position);
 }
 
 function iterable(value: unknown, [index, callSite]: ParameterLocation): Iterable<unknown> {

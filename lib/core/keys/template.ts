@@ -29,7 +29,7 @@ export function parseTemplate(template: string, callSite: string): Template {
         "A placeholder is written <parameter>, as in 'order:<orderId>'.",
     );
   }
-  const parts = template.split(new RegExp(PLACEHOLDER, 'u'));
+  const parts = template.split(PLACEHOLDER);
   // split() puts the captured placeholders at the odd indexes.
   const placeholders = parts.flatMap((text, index): Placeholder[] => {
     if (index % 2 === 0) return [];

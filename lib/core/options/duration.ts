@@ -83,6 +83,5 @@ function totalOf(duration: Temporal.Duration): number | undefined {
 function toMilliseconds(value: unknown): number | undefined {
   if (typeof value === 'number') return Number.isNaN(value) ? undefined : value;
   if (typeof value !== 'string' || value.trim() === '' || value.length > 100) return undefined;
-  const parsed: number | undefined = ms(value.trim() as ms.StringValue);
-  return parsed;
+  return ms(value.trim() as ms.StringValue);
 }

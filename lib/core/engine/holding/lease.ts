@@ -163,8 +163,8 @@ export class Lease implements Due {
   }
 
   /** Sets the lease to `ttl` ms from now, after any renewal in flight. Never rejects. */
-  renew(ttl?: number): Promise<Renewal> {
-    return this.#renewInTurn(() => ttl ?? this.#renewalTtl);
+  renew(ttl: number): Promise<Renewal> {
+    return this.#renewInTurn(() => ttl);
   }
 
   /**
