@@ -135,6 +135,7 @@ export class LockKeyError extends PlainLockError {
 export class LockReentrancyError extends PlainLockError {
   readonly code = LockErrorCode.Reentrancy;
 
+  /** @param obstacle what has the key: a running call, a shared lock, or a transaction */
   constructor(key: string, obstacle: 'holder' | 'shared' | 'transaction' = 'holder') {
     const advice = {
       holder:
@@ -233,6 +234,7 @@ export class IdempotencyConflictError extends LockException {
   /** The delay before a retry, in seconds; sent as `Retry-After`. */
   override readonly retryAfter = 1;
 
+  /** @param maxWaiters the limit, if the local queue was full */
   constructor(key: string, waited: number, maxWaiters?: number) {
     const inFlight = `another call with the idempotency key "${key}" is in flight`;
     super(
@@ -250,6 +252,7 @@ export class IdempotencyConflictError extends LockException {
 export class IdempotencyMismatchError extends LockException {
   readonly code = LockErrorCode.IdempotencyMismatch;
 
+  /** @param difference the part of the request that differs */
   constructor(key: string, difference = 'payload') {
     super(
       422,
