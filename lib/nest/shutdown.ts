@@ -79,7 +79,7 @@ export class Shutdown {
     }
   }
 
-  async closeAtOnce(): Promise<void> {
+  private async closeAtOnce(): Promise<void> {
     await Promise.all(this.participants.map((participant) => participant.close())).finally(() => this.setOpen(false));
   }
 
