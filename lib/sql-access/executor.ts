@@ -17,60 +17,39 @@ export type { PoolOwner, SqlAdapter, SqlClient };
 /** Runs statements through the application's SQL library. Placeholders are `?` in every dialect. */
 export interface Executor {
   readonly dialect: SqlDialect;
-  /** PostgreSQL: the schema in which the library keeps its tables, if it was given one. */
+  /** PostgreSQL: the schema that is configured in the library. */
   readonly schema: string | undefined;
-  /** Runs a statement, and returns what the library reports as its rows. */
   query(sql: string, values?: readonly unknown[]): Promise<unknown>;
-  /**
-   * Runs a statement without rows. For an `UPDATE` on MySQL, returns what the library reports as the number of affected
-   * rows.
-   */
+  /** Returns the number of affected rows, at least for an `UPDATE` on MySQL. */
   execute(sql: string, values?: readonly unknown[]): Promise<unknown>;
 }
 
-/** An executor whose statements all run on the connection of one transaction. */
 export interface TransactionExecutor extends Executor, Transaction {}
 
 const ADAPTER = "an adapter { dialect: 'postgres' | 'mysql' | 'sqlite', query, execute }";
 const ACCEPTED = `an object of pg, mysql2, better-sqlite3, node:sqlite, TypeORM, Prisma 7, Drizzle, Knex, Kysely, MikroORM or Sequelize, or ${ADAPTER}`;
 
-/**
- * Returns the executor of the argument `db`. Its rows are parsed as the application has configured.
- *
- * @throws LockOptionsError when the library or its database is not supported
- */
+/** Returns an executor whose rows are parsed as the application has configured. */
 export function executorOf(db: unknown, callSite: string): Executor {
   return adapt(supported(db, 'db', callSite), false);
 }
 
-/**
- * Returns the executor of the argument `tx`. Its rows are parsed in the driver's default way, where the library allows
- * that.
- *
- * @throws LockOptionsError when the library or its database is not supported, or `tx` is known not to be an open
- *   transaction
- */
+/** Returns an executor for an open transaction. It bypasses custom type parsers where the library allows that. */
 export function transactionOf(tx: unknown, callSite: string): TransactionExecutor {
-  // `tx` may be a proxy that forwards to the current request's transaction, as in nestjs-cls. valueOf() unwraps it.
+  // valueOf() unwraps a proxy for the current request's transaction, as in nestjs-cls.
   const client = supported(hasMethod(tx, 'valueOf') ? (tx as object).valueOf() : tx, 'tx', callSite);
   const transaction = client.transaction();
   if (typeof transaction === 'string') throw optionError(callSite, `tx is ${client.name}${transaction}`);
   return { ...adapt(client, true), ...transaction };
 }
 
-/** The connections that a store takes as the model for its own. */
+/** The connections whose settings a store copies. */
 export interface PoolSource<Pool> extends Omit<Connections, 'pool'> {
   readonly pool?: Pool;
-  /** See {@link Executor.schema}. */
   readonly schema?: string | undefined;
 }
 
-/**
- * Returns the rule for a store's option that takes a driver's pool, or a {@link PoolOwner}.
- *
- * @param check the rule for a driver's pool
- * @param instead the alternative that an error suggests
- */
+/** Returns the rule for an option that takes a driver's pool, or a {@link PoolOwner}. */
 export function poolSource<Pool>(dialect: SqlDialect, check: Rule<Pool>, instead: string): Rule<PoolSource<Pool>> {
   return (given, name, callSite) => {
     const client = recognize(given);
@@ -93,7 +72,7 @@ export function poolSource<Pool>(dialect: SqlDialect, check: Rule<Pool>, instead
 
 function supported(given: unknown, name: string, callSite: string): Client & { readonly dialect: SqlDialect } {
   const client = recognize(given);
-  // An automatic mock has the members of every library, and each of them is a function.
+  // An automatic mock has every member, as a function.
   if (client === undefined || typeof client.database === 'function')
     throw optionError(callSite, `${name} is ${show(given)}. Pass ${ACCEPTED}. ${MOCK_ADVICE}`);
   const dialect = dialectOf(client.database);
@@ -124,7 +103,6 @@ function adapt(client: Client & { readonly dialect: SqlDialect }, plain: boolean
   };
 }
 
-/** Maps a library's name for a database to a dialect. */
 function dialectOf(database: unknown): SqlDialect | undefined {
   const name = String(database);
   if (/^(postgres|postgresql|aurora-postgres)$/.test(name)) return 'postgres';

@@ -1,30 +1,25 @@
 // Finds the server's error in what a driver or an ORM throws.
 import { isObject } from '../core/options/index.js';
 
-/** The error codes that the server reported. */
 interface ServerError {
   /** PostgreSQL's SQLSTATE. */
   readonly state: string | undefined;
-  /** The error number of MySQL or MariaDB. */
   readonly errno: number | undefined;
 }
 
-// The properties in which libraries wrap the driver's error: TypeORM, MikroORM and Drizzle, Objection, Sequelize,
-// Prisma and its driver adapters.
+// Where TypeORM, MikroORM, Drizzle, Objection, Sequelize and Prisma keep the driver's error.
 const WRAPPERS = ['driverError', 'cause', 'previous', 'nativeError', 'original', 'meta', 'driverAdapterError'];
 const MAX_DEPTH = 5;
 
-/** Yields the fields of an error, and then of the errors that it wraps. */
 function* unwrapped(error: unknown, depth = 0): Generator<Readonly<Record<string, unknown>>> {
   if (!isObject(error) || depth > MAX_DEPTH) return;
   yield error;
   for (const name of WRAPPERS) yield* unwrapped(error[name], depth + 1);
 }
 
-/** Finds the server's error code in an error, or in the errors that it wraps. */
 export function serverError(error: unknown): ServerError {
   for (const { originalCode, code, errno } of unwrapped(error)) {
-    // Prisma's adapters move the code to `originalCode` for errors that they classify, such as deadlocks.
+    // Prisma's adapters move the code of a known error to `originalCode`.
     const codes = [originalCode, code, errno];
     const found = { state: codes.find(isState), errno: codes.map(numberOf).find((number) => number !== undefined) };
     if (found.state !== undefined || found.errno !== undefined) return found;
@@ -32,7 +27,7 @@ export function serverError(error: unknown): ServerError {
   return { state: undefined, errno: undefined };
 }
 
-/** Whether SQLite has reported `message`. Its drivers have no error codes in common. */
+/** Searches the messages, because SQLite's drivers have no error codes in common. */
 export function sqliteSays(error: unknown, message: string): boolean {
   return [...unwrapped(error)].some((each) => String(each['originalMessage'] ?? each['message']).includes(message));
 }
@@ -48,8 +43,7 @@ function numberOf(code: unknown): number | undefined {
   return typeof number === 'number' && number > 0 ? number : undefined;
 }
 
-// Only Prisma has a code for an ended transaction. Knex, Kysely, TypeORM and Sequelize are recognized by their
-// messages.
+// Only Prisma has a code for an ended transaction.
 const TRANSACTION_API = 'P2028';
 const ENDED =
   /^(Transaction query already complete|Transaction is already (committed|rolled back)|Query runner already released|(commit|rollback) has been called on this transaction)/;

@@ -9,9 +9,8 @@ const fromBuffer = (value: Buffer): string => value.toString('utf8');
 const unreadable = (): undefined => undefined;
 
 /**
- * The pg query options that disable type parsing. The store selects only `text` columns, which are the same in the text
- * and binary formats. So neither custom type parsers nor `binary: true`, which a query cannot override, can change a
- * result.
+ * Disables pg's type parsing. The store selects only `text` columns, so not even `binary: true`, which a query cannot
+ * override, changes a result.
  */
 export const PG_PLAIN = {
   types: {
@@ -22,7 +21,7 @@ export const PG_PLAIN = {
   },
 };
 
-/** The mysql2 query options that restore default parsing and object rows, however the connection is configured. */
+/** Restores mysql2's default parsing and object rows. */
 export const MYSQL_PLAIN = {
   rowsAsArray: false,
   nestTables: false,
@@ -35,18 +34,16 @@ export const MYSQL_PLAIN = {
   infileStreamFactory: undefined,
 };
 
-/** The flags of `serverStatus`, which mysql2 exposes for every reply except a result set. */
+/** The flags of `serverStatus`, which a result set lacks. */
 export const MYSQL_STATUS = { inTransaction: 1, autocommit: 2 } as const;
 
-// Depending on its configuration, a driver returns a big integer as a string, number or bigint, and a boolean as a
-// string or number. These readers accept every equivalent form. Any other value is an error, because it leaves the
-// state of the lock unknown.
+// The driver's configuration decides the type of a value, so the readers accept every equivalent form. They throw for
+// any other, because it leaves the state of the lock unknown.
 
 const TRUE = new Set<unknown>([true, 't', 'true', 1, 1n, '1']);
 const FALSE = new Set<unknown>([false, 'f', 'false', 0, 0n, '0']);
 const INTEGER = /^-?\d+$/;
 
-/** @throws LockStoreError when `rows` is not an array of objects */
 export function readRows(rows: unknown): readonly Readonly<Record<string, unknown>>[] {
   if (!Array.isArray(rows)) throw notUnderstood(rows, 'rows');
   for (const row of rows as readonly unknown[]) {
@@ -55,7 +52,6 @@ export function readRows(rows: unknown): readonly Readonly<Record<string, unknow
   return rows as Readonly<Record<string, unknown>>[];
 }
 
-/** @throws LockStoreError when `value` is not an integer */
 export function readBigint(value: unknown, column: string): bigint {
   const given = textOf(value);
   if (typeof given === 'bigint') return given;
@@ -64,7 +60,6 @@ export function readBigint(value: unknown, column: string): bigint {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockStoreError when `value` is not a finite number */
 export function readNumber(value: unknown, column: string): number {
   const given = textOf(value);
   const number = typeof given === 'number' || typeof given === 'bigint' || isFilled(given) ? Number(given) : NaN;
@@ -72,7 +67,6 @@ export function readNumber(value: unknown, column: string): number {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockStoreError when `value` is not a boolean in any known form */
 export function readBoolean(value: unknown, column: string): boolean {
   const given = textOf(value);
   if (TRUE.has(given)) return true;
@@ -80,14 +74,12 @@ export function readBoolean(value: unknown, column: string): boolean {
   throw notUnderstood(value, column);
 }
 
-/** @throws LockStoreError when `value` is not a string or a buffer */
 export function readText(value: unknown, column: string): string {
   const given = textOf(value);
   if (typeof given === 'string') return given;
   throw notUnderstood(value, column);
 }
 
-/** Returns `undefined` for NULL, and otherwise reads the value with `read`. */
 export function unlessNull<T>(
   value: unknown,
   column: string,
@@ -96,7 +88,6 @@ export function unlessNull<T>(
   return value === null ? undefined : read(value, column);
 }
 
-/** Decodes a buffer as UTF-8, and returns other values unchanged. */
 function textOf(value: unknown): unknown {
   return Buffer.isBuffer(value) ? value.toString('utf8') : value;
 }
@@ -105,7 +96,6 @@ function isFilled(value: unknown): value is string {
   return typeof value === 'string' && value.trim() !== '';
 }
 
-/** Creates the error for a column whose value has an unexpected type. */
 export function notUnderstood(value: unknown, column: string): LockStoreError {
   const seen = value === undefined ? 'is missing' : `is ${describe(value)}`;
   return new LockStoreError(

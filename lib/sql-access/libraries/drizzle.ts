@@ -9,7 +9,6 @@ import { ONE_LOCK_ADVICE, sqlite } from './sqlite.js';
 
 const TESTED_VERSION = '0.45';
 
-/** Reads the brand of Drizzle's classes. */
 const entityKindOf = (value: object | undefined): string | undefined =>
   Reflect.get(value?.constructor ?? {}, Symbol.for('drizzle:entityKind')) as string | undefined;
 
@@ -63,7 +62,7 @@ export function drizzle(db: unknown, recognize: Recognize): Client | undefined {
 const isDrizzle = (db: unknown): boolean => inherits(Object(db) as object, 'transaction', 'selectDistinct');
 
 export const drizzleTransactions: Transactions = {
-  // It says so forever.
+  // Drizzle does not reveal whether it has ended.
   isOpen: (db) => isDrizzle(db) && inherits(db, 'rollback'),
   follow(db, begins) {
     const primary = [db, fieldOf(db, '$primary')].find(isDrizzle);

@@ -1,4 +1,4 @@
-// The supported SQL libraries. Each has one file with all that the package knows about it.
+// The supported SQL libraries.
 import { adapter } from './adapter.js';
 import type { Client, Recognize } from './common/client.js';
 import type { Transactions } from './common/transactions.js';
@@ -13,11 +13,7 @@ import { sequelize, sequelizeTransactions } from './sequelize.js';
 import { sqlite } from './sqlite.js';
 import { typeorm, typeormTransactions } from './typeorm.js';
 
-/**
- * Returns the `Client` of one of the library's objects, and `undefined` for any other value.
- *
- * @param recognize for a library that wraps the objects of another
- */
+/** Returns `undefined` for a value of another library. */
 type Library = (value: unknown, recognize: Recognize) => Client | undefined;
 
 // Drivers come last, because ORMs have methods of the same names.
@@ -47,11 +43,7 @@ export const SQL_TRANSACTIONS: readonly Transactions[] = [
   pgTransactions,
 ];
 
-/**
- * Returns `undefined` for a value that belongs to no supported library.
- *
- * @throws LockOptionsError if it belongs to Prisma 8, or lacks a private member that the package needs
- */
+/** @throws LockOptionsError for Prisma 8, or a library that lacks a required private member */
 export function recognize(value: unknown): Client | undefined {
   for (const library of LIBRARIES) {
     const client = library(value, recognize);

@@ -4,7 +4,7 @@ import { has, type Client, type SqlDialect, type Statement } from './common/clie
 import type { Begins, Transactions } from './common/transactions.js';
 import { callbackOf, hasEnded, hidesSettings, notATransaction } from './common/unusable.js';
 
-/** What each dialect makes of the same query. Kysely has no public member that names its database. */
+/** One query in each dialect, because Kysely does not expose the name of its database. */
 const KYSELY_DATABASES: Partial<Record<string, SqlDialect>> = {
   'delete from "t" where "c" = $1': 'postgres',
   'delete from `t` where `c` = ?': 'mysql',
@@ -19,7 +19,7 @@ interface Kysely {
   /** Internal. Its adapter is shared by the instance and its transactions. */
   getExecutor?(): { readonly adapter?: object };
   readonly isTransaction: boolean;
-  /** Only a ControlledTransaction has these. Other ended transactions fail at the first statement. */
+  /** Only a ControlledTransaction has these. */
   readonly isCommitted?: boolean;
   readonly isRolledBack?: boolean;
 }

@@ -32,7 +32,7 @@ interface MikroManager {
   getKysely?(options: { type: 'write' }): unknown;
 }
 
-/** MikroORM runs its statements through Knex or Kysely, and its transaction context is one of their transactions. */
+/** Delegates to Knex or Kysely, on which MikroORM runs its statements. */
 export function mikroOrm(db: unknown, recognize: Recognize): Client | undefined {
   const em = [db, (Object(db) as { em?: unknown }).em].find((each) =>
     has<MikroManager>(each, 'getDriver', 'getTransactionContext'),
@@ -43,7 +43,7 @@ export function mikroOrm(db: unknown, recognize: Recognize): Client | undefined 
   const database = protocol === '' ? 'sqlite' : protocol;
   /** Set by `transaction()`. Once that transaction has ended, the lookup below would return the pool. */
   let bound: Client | undefined;
-  // Looked up for each statement, because the application's EntityManager follows the transaction of the async context.
+  // Not cached, because the EntityManager follows the transaction of the async context.
   const current = async (): Promise<Client> => {
     if (bound) return bound;
     await connection.ensureConnection();
@@ -90,7 +90,7 @@ export const mikroOrmTransactions: Transactions = {
     if (!isManager(em)) return false;
     // Its forks share the connection.
     const connection = call(em, 'getConnection') as object;
-    // Without `clear`, a listener would get the entities as its sender has left them.
+    // Without `clear`, an event listener would get the emitter's cached entities.
     const exitTo =
       (propagation: string, options?: unknown): Exit =>
       (start) =>

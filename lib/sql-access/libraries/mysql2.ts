@@ -51,7 +51,7 @@ export function mysql2(db: unknown): Client | undefined {
 export const isMysqlConnection = (db: object): boolean => inherits(db, 'beginTransaction', 'changeUser');
 
 interface Mysql2Connection {
-  /** Private, as is the next. Older versions have the status only in their replies. */
+  /** Both are private. Older versions have the status only in their replies. */
   readonly serverStatus?: number;
   readonly authorized?: boolean;
   query(sql: string, done: () => void): unknown;
@@ -59,9 +59,9 @@ interface Mysql2Connection {
 
 interface Command extends EventEmitter {
   readonly sql?: string;
-  /** Of a statement that the application has prepared. */
+  /** Set for a prepared statement. */
   readonly statement?: { readonly query: string };
-  /** Of `changeUser()`, which rolls back, as does `reset()`. */
+  /** Set for `changeUser()`, which rolls back, as does `reset()`. */
   readonly user?: string;
   onResult?: (error: unknown, ...reply: unknown[]) => void;
 }

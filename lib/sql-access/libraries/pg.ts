@@ -11,14 +11,14 @@ export interface Pg {
   query(config: object): Promise<{ rows: unknown; rowCount: unknown }>;
   connect(): unknown;
   getTransactionStatus?(): string | null;
-  /** Private, as is the next. */
+  /** Both are private. */
   readonly readyForQuery?: boolean;
   readonly pipeline?: boolean;
 }
 
 export function pg(db: unknown): Client | undefined {
   if (!has<Pg>(db, 'query', 'connect')) return undefined;
-  // Any object with query() and connect() that is not a Client counts as a Pool, even a mocked TypeORM QueryRunner.
+  // Anything else counts as a Pool, even a mocked TypeORM QueryRunner.
   const isClient = 'connectionParameters' in db;
   const run = ({ sql, values, plain }: Statement) => db.query({ ...(plain && PG_PLAIN), text: sql, values });
   // In a pipeline, the replies to later statements can arrive in the same tick.

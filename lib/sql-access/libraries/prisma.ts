@@ -14,7 +14,7 @@ const TESTED_VERSION = '7';
 interface Prisma {
   $queryRawUnsafe(sql: string, ...values: unknown[]): unknown;
   $executeRawUnsafe(sql: string, ...values: unknown[]): unknown;
-  /** Private, as is the next: a client has no public member that names its database or its schema. */
+  /** Both are private. No public member names the database or the schema. */
   readonly _activeProvider?: unknown;
   readonly _engineConfig?: { readonly adapter?: { readonly options?: { readonly schema?: string } } };
 }
@@ -62,13 +62,13 @@ export function refusePrisma8(db: unknown): undefined {
 const isPrisma7 = (db: object): boolean => types.isProxy(db) && Reflect.get(db, Symbol.toStringTag) === 'PrismaClient';
 
 export const prismaTransactions: Transactions = {
-  // It says so forever.
+  // Prisma does not reveal whether it has ended.
   isOpen: (db) => isPrisma7(db) && !hasMethod(db, '$connect'),
   follow(db, begins) {
     if (isPrisma7(db)) {
       const config = db['_engineConfig'] as Members | undefined;
       const begin = begins(() => isolationLevelIn([config?.['transactionOptions']]));
-      // Each extended client inherits the wrapper, and so does the client of a transaction.
+      // Extended clients and transactions inherit the wrapper.
       wrap(db['_originalClient'], ['$transaction'], begin);
       return true;
     }

@@ -46,7 +46,7 @@ interface SequelizeTransaction {
   readonly connection?: object;
 }
 
-/** The `dialectOptions` that Sequelize passes to pg, and that decide where and how it connects. */
+/** The `dialectOptions` that affect how pg connects. */
 const SEQUELIZE_PG_OPTIONS = ['ssl', 'stream', 'options', 'application_name', 'client_encoding'];
 
 export function sequelize(db: unknown): Client | undefined {
@@ -58,7 +58,7 @@ export function sequelize(db: unknown): Client | undefined {
     throw unknownVersion('Sequelize', TESTED_VERSION);
   }
   if (!isObject(instance.options) || !isObject(instance.config)) throw unknownVersion('Sequelize', TESTED_VERSION);
-  // Sequelize then sends two statements at once, which cannot have parameters.
+  // With a search path, Sequelize sends two statements at once, which cannot have parameters.
   const searchPath = searchPathOf(instance);
   const run = (type: string, { sql, values }: Statement) =>
     instance.query(sql, {

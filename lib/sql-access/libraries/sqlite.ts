@@ -15,11 +15,9 @@ interface Sqlite {
   readonly isTransaction?: boolean;
 }
 
-/** Ends the advice to run `BEGIN IMMEDIATE`. A second connection would wait for the write lock synchronously. */
 export const ONE_LOCK_ADVICE =
   'Also put one lock, with one key, around all such transactions and other writes, or a second writer blocks the event loop';
 
-/** Whether `db` has the interface of better-sqlite3 and `node:sqlite`. */
 export function isSqliteDatabase(db: unknown): db is Sqlite {
   // The packages sqlite3 and sql.js have both methods too, but their statements work differently.
   return has<Sqlite>(db, 'prepare', 'exec') && !hasMethod(db, 'parallelize') && !hasMethod(db, 'getRowsModified');

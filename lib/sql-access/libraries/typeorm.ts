@@ -7,7 +7,7 @@ import { callbackOf, notATransaction, OTHER_SQLITE } from './common/unusable.js'
 interface DataSource {
   readonly options: { readonly type: string; readonly schema?: string };
   readonly isInitialized: boolean;
-  /** The pool of PostgreSQL, the pool of MySQL, and the SQLite database. */
+  /** The connections for PostgreSQL, MySQL and SQLite, in that order. */
   readonly driver: Partial<Record<'master' | 'pool' | 'databaseConnection', unknown>>;
   createQueryRunner(mode: 'master'): QueryRunner;
 }
@@ -34,8 +34,7 @@ function isEntityManager(value: unknown): value is EntityManager {
 }
 
 export function typeorm(db: unknown): Client | undefined {
-  // A DataSource and a QueryRunner each have a manager. Libraries that propagate transactions make `dataSource.manager`
-  // return the manager of the current transaction.
+  // Libraries that propagate transactions make `dataSource.manager` return the manager of the current one.
   const manager = [db, (Object(db) as { manager?: unknown }).manager].find(isEntityManager);
   if (manager === undefined) return undefined;
   const source = manager.dataSource ?? manager.connection;

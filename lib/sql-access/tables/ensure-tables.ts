@@ -3,17 +3,12 @@ import { optionError } from '../../core/options/index.js';
 import type { Query, ServerDdl, SqlObject, TableFault } from './declaration.js';
 import { tableError, type TableUser } from './table-errors.js';
 
-/** Classifies an error of pg or mysql2. */
 export function faultOf({ faults }: ServerDdl, error: unknown): TableFault | undefined {
   const { code, errno } = Object(error) as { code?: unknown; errno?: unknown };
   return faults[String(code)] ?? faults[String(errno)];
 }
 
-/**
- * Returns whether an object exists.
- *
- * @throws LockOptionsError when it is a table that cannot exclude callers
- */
+/** Returns whether an object exists. Throws for a table that cannot exclude callers. */
 export async function findObject(
   ddl: ServerDdl,
   query: Query,
@@ -26,12 +21,10 @@ export async function findObject(
 }
 
 /**
- * Creates the missing objects of a feature, and verifies that the session can use all of them. It needs the CREATE
- * privilege only if something is missing.
+ * Creates the missing objects of a feature, and verifies that the session can use all of them.
  *
  * @param query must not run in a transaction of the application
- * @param beforeCreate receives the missing objects and may throw. Its result is called once they have been created
- * @throws LockOptionsError that names the object and the fix
+ * @param beforeCreate may throw. Its result is called once the missing objects have been created
  */
 export async function ensureTables(
   ddl: ServerDdl,
@@ -47,7 +40,7 @@ export async function ensureTables(
   const explained = <T>(work: Promise<T>, problem: string): Promise<T> =>
     work.catch((error: unknown) => {
       const fault = faultOf(ddl, error);
-      // The driver's error is not the cause, because that of mysql2 contains the statement.
+      // No cause, because mysql2's error contains the statement.
       throw fault ? tableError(user, fault, `${problem}: ${detailOf(error)}`) : error;
     });
 

@@ -8,7 +8,6 @@ const KEY = `VARCHAR(1000) NOT NULL COMMENT 'the key, for people to read'`;
 const OWNER = 'CHAR(32) CHARACTER SET ascii COLLATE ascii_bin NOT NULL';
 const TIME = `DATETIME(6) NOT NULL COMMENT 'UTC'`;
 
-/** Declares the tables of a feature on MySQL and MariaDB. */
 function mysqlObjects({ feature, tables }: TableSet): Table[] {
   switch (feature) {
     case 'locks':
@@ -102,12 +101,11 @@ function quote({ schema }: Pick<TableSet, 'schema'>, name: string): string {
   return schema === undefined ? quoted(name) : `${quoted(schema)}.${quoted(name)}`;
 }
 
-/** Other characters are sent as bytes, which mean the same in every character set and SQL mode. */
+/** Sends special characters as bytes, which mean the same in every character set and SQL mode. */
 function literal(text: string): string {
   return /^[\w.-]*$/.test(text) ? `'${text}'` : `X'${Buffer.from(text).toString('hex')}'`;
 }
 
-/** Returns the problem and its fix if one of the engines of a table is not InnoDB. */
 export function engineHazard(name: string, engines: readonly string[]): string | undefined {
   const other = engines.find((engine) => engine !== 'InnoDB');
   return (
@@ -131,7 +129,6 @@ export const mysqlDdl: ServerDdl<Table> = {
     }),
 
   grant(set, tables, account) {
-    // The host follows the last @.
     const grantee = account
       .split(/@(?=[^@]*$)/)
       .map(quoted)
@@ -141,8 +138,8 @@ export const mysqlDdl: ServerDdl<Table> = {
     );
   },
 
-  // A table on which the user has no privilege is not listed. One query for each table: MariaDB opens only that table
-  // for an equality condition, but all tables of the database for an IN list.
+  // One query per table: for an IN list, MariaDB opens every table of the database. A table without any privilege is
+  // not listed.
   async find(query, { schema }, { name }) {
     const database = schema === undefined ? 'DATABASE()' : literal(schema);
     const [row] = await query(

@@ -8,13 +8,11 @@ const TIME = 'timestamptz NOT NULL';
 const storage = 'fillfactor = 70';
 
 /**
- * The storage parameters of every table. Each can become empty, and VACUUM would then truncate it under an exclusive
- * lock. A standby replays that lock, and cancels the queries in its way, such as those of `pg_dump`. A TOAST table does
- * not inherit this parameter.
+ * VACUUM truncates an empty table under an exclusive lock. A standby replays that lock, and cancels the queries in its
+ * way, such as those of `pg_dump`. A TOAST table does not inherit this parameter.
  */
 const NEVER_TRUNCATED = 'vacuum_truncate = false, toast.vacuum_truncate = false';
 
-/** Declares the objects of a feature on PostgreSQL. */
 function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
   const tokens: SqlObject[] = [
     { kind: 'SEQUENCE', name: tables.fence },
@@ -65,16 +63,13 @@ function postgresObjects({ feature, tables }: TableSet): SqlObject[] {
 }
 
 /**
- * What follows the name of the function that issues a token: `max(last + 1, server clock in µs)`, as in Redis. The
- * sequence covers a clock that steps back, and the clock covers a sequence that has lost writes in a failover or a
- * crash. The sequence must have no cache, or each session would get its own block of values.
+ * Issues a token: `max(last + 1, server clock in µs)`. The sequence covers a clock that steps back, and the clock
+ * covers a sequence that has lost writes. The sequence must have no cache, or each session would get its own block of
+ * values.
  *
- * `setval()` does not compare, so concurrent calls need a lock. It must not last until the commit, or one key's
- * transaction would block all others. The exception rolls back the block, which releases the lock and leaves the
- * sequence as it is.
- *
- * A transaction that began before its server was demoted may still write, hence the check of
- * `default_transaction_read_only`.
+ * `setval()` does not compare, so concurrent calls need a lock. Held until the commit, it would block all other keys,
+ * so an exception releases it early; that does not roll back the sequence. The read-only check stops a transaction that
+ * began before its server was demoted.
  */
 const TOKEN_FUNCTION = `(fence regclass) RETURNS bigint LANGUAGE plpgsql SET lock_timeout = 0 AS $token$
 DECLARE
@@ -97,12 +92,11 @@ function quote({ schema }: Pick<TableSet, 'schema'>, name: string): string {
   return schema === undefined ? `"${name}"` : `"${schema}"."${name}"`;
 }
 
-/** Returns the name as GRANT takes it. */
 function signature(set: TableSet, { kind, name }: Named): string {
   return quote(set, name) + (kind === 'FUNCTION' ? '(regclass)' : '');
 }
 
-/** Returns an SQL expression for the OID of an object, which is NULL if it does not exist. */
+/** Yields NULL if the object does not exist. */
 function oidOf(set: TableSet, object: Named): string {
   return `${object.kind === 'FUNCTION' ? 'to_regprocedure' : 'to_regclass'}('${signature(set, object)}')`;
 }
@@ -133,15 +127,15 @@ function creationIfMissing(set: TableSet, object: SqlObject): string {
 const GRANTEE = `COALESCE(NULLIF(grantee, 0)::regrole::text, 'PUBLIC')`;
 
 /**
- * Whether a grant reaches a role as which Supabase, Neon or PostgREST serves a public API. Grantee 0 is PUBLIC, which
- * includes such a role if there is one. All other default privileges stand: backups depend on them.
+ * Whether a grant reaches a public API role of Supabase, Neon or PostgREST. Grantee 0 is PUBLIC. Other default
+ * privileges stay, because backups depend on them.
  */
 const REACHES_API = `EXISTS (
       SELECT FROM pg_roles AS api
       WHERE rolname IN ('anon', 'authenticated', 'anonymous', 'web_anon') AND grantee IN (api.oid, 0)
     )`;
 
-/** Whether a relation was just created. That includes the sequence of an identity column. */
+/** Includes the sequence of a new table's identity column. */
 const IS_NEW = `(oid = ANY (created) OR oid IN (SELECT objid FROM pg_depend WHERE refobjid = ANY (created) AND deptype = 'i'))`;
 
 // Row-level security would not do instead: it covers neither TRUNCATE nor sequences, and hides rows without an error.
@@ -170,7 +164,7 @@ const SHARE_SEQUENCES = `  -- pg_dump reads sequences too, but default privilege
     EXECUTE command;
   END LOOP;`;
 
-/** Returns the statement that creates a missing schema. Only migrations run it: in a store, it would hide a typo. */
+/** Only for migrations: in a store, creating the schema would hide a typo. */
 export function schemaCreation(schema: string): string {
   const oid = `to_regnamespace('"${schema}"')`;
   return `DO $lock$

@@ -9,8 +9,7 @@ import { sqliteDdl } from './sqlite-ddl.js';
 /** The options of `postgresSchema()`, `mysqlSchema()` and `sqliteSchema()`. */
 export interface SchemaOptions {
   /**
-   * The feature whose tables are created: the lock store, the store of idempotency records, `lockInTransaction()` or
-   * `onceInTransaction()`.
+   * The feature whose tables are created.
    *
    * @default 'locks'
    */
@@ -21,11 +20,8 @@ export interface SchemaOptions {
   readonly schema?: string | undefined;
   /**
    * PostgreSQL and MySQL: an existing role that receives the privileges that the feature needs. On MySQL, `user` or
-   * `user@host`.
-   *
-   * On PostgreSQL, a lock store needs `SELECT, INSERT, UPDATE, DELETE` on its tables, `UPDATE` on its sequence and
-   * `EXECUTE` on its function. It also needs `USAGE` on the schema, which is granted if you set `schema`. To add a
-   * role, run the statements again with that role.
+   * `user@host`. On PostgreSQL, `USAGE` on the schema is granted only if you set `schema`. To add a role, run the
+   * statements again.
    */
   readonly grantTo?: string | undefined;
 }
@@ -34,7 +30,6 @@ const DDL: Readonly<Record<SqlDialect, Ddl>> = { postgres: postgresDdl, mysql: m
 
 const role = rules.text('the name of a role, without quotes', /^[^"'`\\\p{Cc}]+$/u);
 
-/** @throws LockOptionsError when an option is invalid, or does not apply to the dialect */
 export function schemaStatements(dialect: SqlDialect, options: unknown, callSite = `${dialect}Schema()`): string[] {
   const ddl = DDL[dialect];
   const features: SchemaFeature[] = ['locks', 'records', 'once'];
@@ -66,24 +61,15 @@ export function schemaStatements(dialect: SqlDialect, options: unknown, callSite
 }
 
 /**
- * Returns the statements that create the objects of a feature on PostgreSQL, for a migration. They are idempotent, and
- * several processes can run them at once. The lock store has these objects:
- *
- * - the table `distributed_lock`, with a row for each held key: `id` (its SHA-256), `key`, `owner`, `label`,
- *   `acquired_at` and `expires_at`, and for a shared lock or permits, `holders` (JSON)
- * - the table `distributed_lock_waiter`, which is the queue
- * - the sequence `distributed_lock_fence` and the function `distributed_lock_next_token`, which issue fencing tokens
- *
- * The feature `'transaction'` has the table `distributed_lock_tx`, the sequence `distributed_lock_tx_fence` and the
- * function `distributed_lock_tx_next_token`. `'records'` has the table `idempotency_record`, and `'once'` has
- * `distributed_lock_once`.
+ * Returns the migration that creates the objects of a feature on PostgreSQL. It is idempotent, and several processes
+ * can run it at once.
  *
  * New objects receive the default privileges, except those for the public API of Supabase, Neon or PostgREST: `anon`,
- * `authenticated`, `anonymous` and `web_anon`, and `PUBLIC` if one of these roles exists. Readers of a new table can
- * also read its sequence, as `pg_dump` must. Existing objects keep their grants.
+ * `authenticated`, `anonymous` and `web_anon`, and `PUBLIC` if one of these roles exists. Existing objects keep their
+ * grants.
  *
- * If you write the definitions yourself, keep `vacuum_truncate = false`, also for `toast`. Without it, `VACUUM` briefly
- * locks a table to shrink it, which can cancel a backup on a replica.
+ * If you write the definitions yourself, keep both `vacuum_truncate = false` settings, or `VACUUM` can cancel a backup
+ * on a replica.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid
@@ -93,12 +79,7 @@ export function postgresSchema(options: SchemaOptions = {}): readonly string[] {
 }
 
 /**
- * Returns the statements that create the tables of a feature in the selected database of MySQL or MariaDB, for a
- * migration. They are idempotent.
- *
- * The lock store has the tables `distributed_lock`, `distributed_lock_waiter` and `distributed_lock_queued`, and the
- * record store has `idempotency_record`. They must be InnoDB, and a store needs `SELECT, INSERT, UPDATE, DELETE` on its
- * tables.
+ * Returns the idempotent migration that creates the tables of a feature in the selected database of MySQL or MariaDB.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid
@@ -108,7 +89,7 @@ export function mysqlSchema(options: Omit<SchemaOptions, 'schema'> = {}): readon
 }
 
 /**
- * Returns the statements that create the tables of a feature in SQLite, for a migration. They are idempotent.
+ * Returns the idempotent migration that creates the tables of a feature in SQLite.
  *
  * @returns one statement per element, without a final semicolon
  * @throws LockOptionsError when an option is invalid

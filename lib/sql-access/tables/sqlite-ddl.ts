@@ -1,7 +1,6 @@
 import { table, tableBody, type Ddl, type Table, type TableFault, type TableSet } from './declaration.js';
 
-// BINARY is the default collation. It is explicit because keys that differ in case or trailing spaces must stay
-// distinct.
+// Keys that differ in case or trailing spaces must stay distinct.
 const KEY = 'TEXT NOT NULL COLLATE BINARY';
 const PRIMARY_KEY = `${KEY} PRIMARY KEY`;
 const TEXT = 'TEXT NOT NULL';
@@ -35,8 +34,7 @@ function sqliteObjects({ feature, tables }: TableSet): Table[] {
     table(
       tables.waiter,
       {
-        // Needs no AUTOINCREMENT: a new rowid is larger than all existing ones, which is enough for a queue and saves a
-        // page write.
+        // AUTOINCREMENT would cost a page write, and a new rowid already exceeds all existing ones.
         ticket: 'INTEGER PRIMARY KEY',
         key: KEY,
         owner: `${TEXT} UNIQUE`,
@@ -62,11 +60,7 @@ export const sqliteDdl: Ddl<Table> = {
     }),
 };
 
-/**
- * Classifies an error by its message, because SQLite has one result code for all of these.
- *
- * @param says whether the message contains a text
- */
+/** Classifies an error by its message, because SQLite has one result code for all of these. */
 export function sqliteFault(says: (text: string) => boolean): TableFault | undefined {
   if (says('no such table')) return 'missing';
   return says('no such column') || says('has no column named') ? 'mismatch' : undefined;

@@ -4,14 +4,11 @@ import type { TableFault, TableSet } from './declaration.js';
 
 /** The user of a set of tables, for error messages. */
 export interface TableUser {
-  /** The function that the application has called. */
   readonly callSite: string;
   readonly set: TableSet;
-  /** The role of the session, if known. */
   readonly role?: string | undefined;
 }
 
-/** Creates the error for an object that cannot be used, with the call and the command that fix it. */
 export function tableError(user: TableUser, fault: TableFault, problem: string, cause?: unknown): LockOptionsError {
   const { dialect, feature, tables, schema } = user.set;
   const options = Object.entries({

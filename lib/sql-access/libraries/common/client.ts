@@ -28,16 +28,14 @@ type Having<Method extends string> = Method extends unknown ? Record<Method, (..
 
 /**
  * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma 7, Drizzle, Knex,
- * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}.
+ * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}. The proxy of `@InjectTransaction()` is accepted, and a MySQL
+ * connection with `autocommit=0` counts as a transaction.
  *
- * Use a transaction object only within its callback. After that, a client of pg or mysql2, or a Drizzle `tx`, may
- * belong to another transaction, which cannot be detected. The proxy that `@InjectTransaction()` of nestjs-cls injects
- * is accepted, and so is a transaction from Kysely's `startTransaction()`. A MySQL connection with `autocommit=0`
- * counts as being in a transaction.
+ * Use a transaction object only within its callback. Afterwards, its connection may serve another transaction, which
+ * cannot always be detected.
  *
- * On PostgreSQL, the library's schema is the default for all tables: the `schema` option of TypeORM, MikroORM,
- * Sequelize or `PrismaPg`, or Kysely's `withSchema()`. With MikroORM, the statements do not appear in the query log,
- * and do not flush pending changes.
+ * On PostgreSQL, the library's `schema` option, or Kysely's `withSchema()`, is the default for all tables. With
+ * MikroORM, the statements are not logged, and do not flush pending changes.
  */
 export type SqlClient =
   | SqlAdapter
@@ -48,45 +46,36 @@ export type SqlClient =
 
 /**
  * An initialized TypeORM `DataSource`, a Drizzle database, a Knex instance, a `MikroORM` or its `EntityManager`, or a
- * `Sequelize`. A store connects with the same settings.
+ * `Sequelize`. A store connects to its primary with the same settings, `searchPath`, and `afterCreate` or
+ * `afterConnect` hooks.
  *
- * With replication, the store connects to the primary. On each connection, it applies Knex's `searchPath` and
- * `afterCreate`, and Sequelize's `searchPath` and `afterConnect` hooks.
- *
- * A store refuses an object whose settings it cannot copy. Pass `connection` or the driver's pool instead, and set
- * `schema` to that of the library, which the store cannot see then. This applies to:
- *
- * - Prisma, Kysely and wrappers around a pool, and TypeORM with replication on MySQL
- * - a function as Knex's `connection` or as MikroORM's `password`, except for MikroORM 7 on PostgreSQL
- * - a `beforeConnect` hook of Sequelize, and in MikroORM 7, connection hooks or `driverOptions` that are not a plain
- *   object
+ * The store refuses an object whose settings it cannot copy, such as Prisma, Kysely, or one that computes them in a
+ * function. Pass `connection` or the driver's pool instead, and set `schema` to that of the library.
  */
 export type PoolOwner =
   Having<'createQueryRunner' | '$with' | 'raw' | 'getDriver' | 'getDialect'> | { readonly em: object };
 
-/** The rest of a sentence that begins with the name of a client: why it cannot be used, and what to pass instead. */
+/** The end of an error message that begins with a client's name: why it is unusable, and the fix. */
 export type UnusableReason = string;
 
 export interface Transaction {
-  /** Identifies the connection: the same for every wrapper around it, as far as that is known. */
+  /** The identity of the connection, shared by its wrappers where possible. */
   readonly connection: object;
-  /** An object shared by all connections of the pool, if known. It is the cache key for facts about the server. */
+  /** The cache key for facts about the server, shared by a whole pool where possible. */
   readonly origin: object;
   /** Whether the library reports the transaction as open. Otherwise, only the server knows. */
   readonly isKnownOpen: boolean;
-  /** Whether the server's last reply came from an open transaction, and no statement has been sent since. */
+  /** Whether the last reply came from an open transaction, and nothing has been sent since. */
   readonly isStillOpen?: () => boolean;
-  /** Whether it may run a query as a subquery, which cannot write. The documented adapter for Prisma 8 does. */
+  /** Whether a query may run as a subquery, which cannot write, as in the adapter for Prisma 8. */
   readonly mayNestQueries?: boolean;
 }
 
-/** How a library connects: through a driver's `pool`, or with `settings` of its own. */
 export interface Connections {
-  /** A pool of pg or mysql2, or an SQLite database. */
   readonly pool?: unknown;
   /** The options of pg or mysql2; for SQLite, `filename` and `driver`. */
   readonly settings?: Settings;
-  /** With `settings`: prepares a new connection of the driver, as the library does with its own. */
+  /** The library's hook for each new connection. Only with `settings`. */
   readonly onConnect?: ((connection: unknown) => Promise<void>) | undefined;
 }
 
@@ -99,28 +88,22 @@ export interface Statement {
   readonly plain: boolean;
 }
 
-/** An object of a supported library. */
 export interface Client {
-  /** For messages: `a Knex instance`. */
   readonly name: string;
   /** The library's name for the kind of database. */
   readonly database: unknown;
   readonly schema?: string | undefined;
-  /** `'native'` is that of the dialect. */
   readonly placeholders: 'native' | '?' | '$1';
-  /** Returns the rows. */
   query(statement: Statement): unknown;
-  /** Returns the number of affected rows, at least on MySQL. */
   execute(statement: Statement): unknown;
   transaction(): Transaction | UnusableReason;
-  /** Absent for a driver's own objects. @param instead the alternative that a refusal suggests */
+  /** Absent for a driver's own objects. `instead` is the alternative that an error suggests. */
   readonly connections?: (instead: string) => Connections | UnusableReason;
 }
 
-/** Returns the `Client` of a value, or `undefined` if it belongs to no supported library. */
 export type Recognize = (value: unknown) => Client | undefined;
 
-/** Checks an object by its methods. The libraries are not dependencies, so their classes are not available. */
+/** Checks an object by its methods, because the libraries' classes cannot be imported. */
 export function has<T>(value: unknown, ...methods: (keyof T & string)[]): value is T {
   return methodsMissing(value, methods).length === 0;
 }

@@ -1,13 +1,10 @@
-/**
- * Reads the rows from a result that a library passes on from its driver: `{ rows }`, mysql2's `[rows, fields]`, or the
- * rows.
- */
+/** Accepts `{ rows }`, mysql2's `[rows, fields]`, or the rows themselves. */
 export function driverRows(result: unknown): unknown {
   if (!Array.isArray(result)) return (Object(result) as { rows?: unknown }).rows;
   return Array.isArray(result[0]) ? result[0] : result;
 }
 
-/** Reads the count from a result of mysql2: `[header, fields]`, or the header. */
+/** Accepts mysql2's `[header, fields]`, or the header. */
 export function affectedRows(result: unknown): unknown {
   return (Object(Array.isArray(result) ? result[0] : result) as { affectedRows?: unknown }).affectedRows;
 }

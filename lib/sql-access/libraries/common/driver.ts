@@ -11,31 +11,26 @@ export interface Step {
 /** A connection, or a session of MongoDB. */
 export interface DriverConnection {
   readonly dialect: 'postgres' | 'mysql' | 'mongodb';
-  /** The driver's object. */
   readonly tx: object;
   /** The state after the server's last reply. With `implicit`, the next statement begins a transaction. */
   state(): 'open' | 'idle' | 'implicit';
 }
 
-/** Receives each statement before it is sent, and returns its error if it is refused. A refused commit rolls back. */
+/** Returns an error to refuse a statement before it is sent. A refused commit rolls back. */
 export type Admit = (step: Step) => Error | undefined;
 
 /** A database driver whose transactions can be watched. */
 export interface Driver {
   readonly name: string;
-  /** Matches the file that exports the class of its connections. */
+  /** The file that exports the connection class. */
   readonly file: RegExp;
-  /** The same for its pool, and the method that passes a connection to a callback. */
+  /** The file of the pool class, and its checkout method. */
   readonly pool?: { readonly file: RegExp; readonly method: string };
-  /**
-   * Wraps the methods of a connection's class, and returns whether it has them.
-   *
-   * @param open is called once for each connection
-   */
+  /** Wraps the methods of the connection class, and returns whether it has them. Calls `open` once per connection. */
   watch(exports: unknown, open: (connection: DriverConnection) => Admit): boolean;
 }
 
-/** A driver runs a callback in the async context of its socket, or of the caller that has released a connection. */
+/** Keeps the caller's async context. A driver would use that of the socket, or of the connection's last user. */
 export const bindCallback = (args: Args): Args =>
   args.map((arg) => (typeof arg === 'function' ? withCurrentValues(arg as () => unknown) : arg));
 
@@ -47,7 +42,7 @@ const READS = /\b(select|snapshot)\b/i;
 const END = /^\s*(?:(commit|end)|rollback|abort)\b(?!.*\b(?:to|and\s+chain)\b)/is;
 const LEVEL = /^\s*(?:begin|start|set\s+transaction)\b.*?\bisolation\s+level\s+(\w+(?:\s+(?:read|\w*committed))?)/is;
 
-/** Classifies the text of a query, which can have several statements. What is not understood counts as work. */
+/** Classifies a query, which can have several statements. Unknown ones count as work. */
 export function stepOf(text: unknown): Step {
   const sql = typeof text === 'string' ? text.replace(LEADING_COMMENT, '') : '';
   if (!CONTROL.test(sql)) return WORK;

@@ -1,18 +1,17 @@
-// MySQL cannot be asked for a transaction's identity or level, nor in one statement whether it is open. A watched
-// driver sees all three. A mark in a statement's text finds its connection, whichever library has sent it.
+// MySQL does not report a transaction's identity or level, nor in one statement whether it is open, so the driver is
+// watched instead. A mark in a statement's text identifies its connection, whichever library sent it.
 import { randomUUID } from 'node:crypto';
 import { MYSQL_STATUS } from '../../results.js';
 import type { Step } from './driver.js';
 
 /** The transaction in which a statement was sent. */
 export interface SeenTransaction {
-  /** Differs for every other transaction, also on the same connection. */
   readonly id: string;
-  /** Whether it has begun with a level that keeps no snapshot. The session's default is not known. */
+  /** Whether it explicitly began with a level that keeps no snapshot. */
   readonly hasNoSnapshot: boolean;
   /** Whether a later statement has ended it, or rolled back to a savepoint. */
   isInterrupted(): boolean;
-  /** Whether the last reply came from a transaction. Never without autocommit, where one replaces another unseen. */
+  /** Always false without autocommit, where one transaction can replace another unnoticed. */
   isOpen(): boolean;
 }
 
@@ -26,11 +25,7 @@ const EXPLICIT = MYSQL_STATUS.inTransaction | MYSQL_STATUS.autocommit;
 
 const marks = new Map<string, SeenTransaction | undefined>();
 
-/**
- * Sends a statement, and returns its reply, and its transaction if the driver is watched.
- *
- * @param send must append the mark to the statement
- */
+/** Returns the reply to a statement, and its transaction if the driver is watched. `send` must append the mark. */
 export async function sendMarked<T>(send: (mark: string) => Promise<T>): Promise<[T, SeenTransaction | undefined]> {
   const mark = `/* nestjs_distributed_lock ${randomUUID()} */`;
   marks.set(mark, undefined);
@@ -41,13 +36,12 @@ export async function sendMarked<T>(send: (mark: string) => Promise<T>): Promise
   }
 }
 
-/** Follows the statements of one connection, which the server runs in the order in which they are sent. */
+/** Tracks the transactions of one connection from its statements, which the server runs in the order sent. */
 export class MysqlHistory {
   readonly #id = randomUUID();
   #transactions = 0;
   #interruptions = 0;
   #level: string | undefined;
-  /** The level that the last statement has set for the next transaction. */
   #nextLevel: string | undefined;
 
   /** @param status returns the flags of the server's last reply */
@@ -60,7 +54,7 @@ export class MysqlHistory {
       this.#interruptions += 1;
       if (boundary?.[1] === undefined) [this.#transactions, this.#level] = [this.#transactions + 1, this.#nextLevel];
     } else if (!isOpen) this.#level = undefined;
-    // Within a transaction, the server refuses to set it.
+    // The server refuses to change the level within a transaction.
     this.#nextLevel = isOpen ? undefined : level;
     if ((this.#level ?? this.#nextLevel) && (SEVERAL.test(sql) || (!boundary && OPAQUE.test(sql))))
       this.#level = this.#nextLevel = undefined;

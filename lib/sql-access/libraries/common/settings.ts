@@ -2,7 +2,7 @@ import { isIP } from 'node:net';
 import { isObject } from '../../../core/options/index.js';
 import type { Settings } from './client.js';
 
-/** Keeps the settings that another MySQL driver has in common with mysql2, which warns about unknown ones. */
+/** Converts the settings of another MySQL driver. mysql2 would warn about unknown ones. */
 export function forMysql2(settings: Settings, driver: string): Settings {
   const common = pick(settings, ['host', 'port', 'socketPath', 'user', 'password', 'database', 'ssl', 'stream']);
   const ssl = common['ssl'] === true ? {} : common['ssl'];

@@ -17,10 +17,9 @@ export const computesSettings = (where: string, instead: string): UnusableReason
 export const OTHER_SQLITE: UnusableReason =
   ' on an SQLite driver that the store does not use. Pass filename, with a file of its own';
 
-/** The last sentence of each error that a mocked client can cause. */
 export const MOCK_ADVICE = `If this is a mock, see ${section('Database clients', 'guides/testing.md')}`;
 
-/** Creates the error for a missing private member. PRIVATE-APIS.md lists the members. */
+/** PRIVATE-APIS.md lists the private members that the package needs. */
 export function unknownVersion(library: string, testedVersion: string): LockOptionsError {
   return new LockOptionsError(
     `This version of ${library} lacks a private member that the package needs. Use ${library} ${testedVersion}, with which it is tested. ` +
