@@ -14,15 +14,12 @@ const RECOVERY = {
 /** The objects that have disappeared while a store was running. */
 interface Dropped {
   readonly names: readonly string[];
-  /** Their quoted names and their server or file, for messages. */
   readonly description: string;
 }
 
 /**
- * Decides whether a running store may create objects again, and returns the warning to log once it has. The queue and
- * the counters hold no grant, so they are always restored.
- *
- * @throws LockOptionsError if the locks or records are gone, and that risk is not accepted
+ * Throws unless a running store may recreate objects, and returns the warning to log once it has. The queue and the
+ * counters hold no grant, so they are always restored.
  */
 export function checkRecreation({ callSite, set }: TableUser, dropped: Dropped, options: DataLossOptions): string {
   const keeps = set.feature === 'locks' ? 'locks' : 'records';

@@ -7,7 +7,7 @@ import type { ClientPool, PoolSettings } from './pool/client-pool.js';
 import type { RunSql } from './statement.js';
 import type { TextCodec } from './text-codec.js';
 
-/** A PostgreSQL or MySQL database, as one lock store or one record store uses it. */
+/** The server-specific parts that lock stores and record stores share. */
 export interface SqlDatabase {
   readonly name: 'postgres' | 'mysql';
   readonly settings: PoolSettings & DataLossOptions & { readonly tables: LockTables; readonly createTable: boolean };
@@ -15,15 +15,14 @@ export interface SqlDatabase {
   /** Absent if waiters can only poll. */
   readonly listener?: SqlListener | undefined;
   readonly ddl: ServerDdl;
-  /** Finds the schema of the tables, and checks the server's settings. Rejects if the server is unsuitable. */
+  /** Finds the schema of the tables. Rejects if the server is unsuitable. */
   locate(run: RunSql, user: TableUser): Promise<Location>;
-  /** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
+  /** Whether the statement was rolled back, and can be retried. */
   isConflict(error: unknown): boolean;
-  /** Converts a driver error to a `LockError` without credentials. A `LockError` is returned unchanged. */
+  /** The result contains no credentials. */
   toLockError(error: unknown, address: string): LockError;
 }
 
-/** Where the tables are, who uses them, whether their writes are durable, and which text they can hold. */
 export interface Location {
   /** The PostgreSQL schema or the MySQL database. */
   readonly schema: string;
@@ -33,11 +32,9 @@ export interface Location {
   readonly codec?: TextCodec | undefined;
 }
 
-/** Receives the notifications that wake waiters. */
 export interface SqlListener {
-  /** Whether notifications currently arrive, so that waiters can poll rarely. */
+  /** Whether notifications currently arrive. */
   readonly live: boolean;
-  /** Called when notifications stop although the server replies, and when they resume. */
   onWarning: ((warning: string) => void) | undefined;
   onNotification: ((payload: string) => void) | undefined;
   /** Listens at least until the matching {@link removeWaiter}. Never throws. */

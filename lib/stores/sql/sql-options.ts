@@ -22,57 +22,41 @@ import { isTlsKey } from './url/url-tls.js';
 /** The options that the PostgreSQL and MySQL stores have in common. */
 export interface SqlServerOptions extends DataLossOptions {
   /**
-   * The name of the lock table, of at most 48 characters, and the prefix of related tables. Processes must use the same
-   * name to exclude each other.
+   * The name of the lock table, and the prefix of related tables. It has at most 48 characters. Processes must use the
+   * same name to exclude each other.
    *
    * @default 'distributed_lock'
    */
   readonly table?: string | undefined;
   /**
    * Whether to create missing tables at start-up. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
-   *
-   * A store needs the privilege `CREATE` only if something is missing, so this can stay `true` for a role that lacks
-   * it. If the table of locks or records is dropped later, calls fail until it exists again. The store recreates it
-   * while running only with `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
+   * A running store recreates a dropped table only with `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
    *
    * @default true
    */
   readonly createTable?: boolean | undefined;
   /**
-   * The timeout of one statement, after which the server counts as unavailable and the session is terminated.
-   *
-   * Terminating it keeps retries from piling up on the server. The store uses `pg_terminate_backend()` or
-   * `KILL CONNECTION`, which need no privilege. PostgreSQL logs
-   * `FATAL: terminating connection due to administrator command`. Behind a pooler or a proxy, or after `SET ROLE` on
-   * PostgreSQL, it cannot safely end the session. It then stops nothing on MySQL, and sends PostgreSQL a cancel request
-   * that does not always arrive, so set the server's own timeouts.
+   * The timeout of one statement, after which the server counts as unavailable. The store then terminates the session,
+   * so that retries do not pile up, and PostgreSQL logs `terminating connection due to administrator command`. That is
+   * not possible behind a pooler or a proxy, or after `SET ROLE` on PostgreSQL, so set the server's own timeouts there.
    *
    * @default '1s'
    */
   readonly commandTimeout?: Duration | undefined;
   /**
-   * The timeout for obtaining a connection, including the wait in the store's pool.
-   *
-   * Keep it shorter than `wait`, or a call times out first, and its error cannot say why there was no connection. The
-   * store makes one attempt at a time while the server does not reply, so a longer timeout also delays the recovery
-   * from a failover. If a pooler has no free server connection, an attempt can last 30 s.
+   * The timeout for obtaining a connection, including the wait in the store's pool. Keep it shorter than `wait`, or a
+   * call times out first, and its error cannot say why. A longer timeout also delays the recovery from a failover. If a
+   * pooler has no free server connection, an attempt can last 30 s.
    *
    * @default '4s'
    */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * The size of the store's pool. A lock needs a connection only while one of its statements runs. One further
-   * connection terminates the sessions of statements that have timed out.
+   * The size of the store's pool. One extra connection terminates statements that have timed out. Under overload,
+   * renewals go first, and excess calls fail with `LockUnavailableError`.
    *
-   * Statements queue in the process, with renewals first. Under overload, the newest calls mostly go first, and only
-   * the excess fails, with `LockUnavailableError`.
-   *
-   * Connections send a TCP keep-alive after 10 idle seconds, and close after two idle minutes. The next call then needs
-   * a login, which counts towards its `wait`. MySQL counts such a close in `Aborted_clients`, and MariaDB logs
-   * `Aborted connection`. Both are harmless.
-   *
-   * On PostgreSQL, connections close sooner, after pg's `idleTimeoutMillis`. With pg 8.16 or later, one stays open for
-   * the two minutes, because a busy process may not manage a new login in time.
+   * Connections close after two idle minutes at most, and the next call's login counts towards its `wait`. MySQL's
+   * `Aborted_clients` and MariaDB's `Aborted connection` for such a close are harmless.
    *
    * @default 10; 5 with `pool`
    */
@@ -80,7 +64,6 @@ export interface SqlServerOptions extends DataLossOptions {
 }
 
 const POOL_SIZE = 10;
-/** The size of a pool that is opened beside the application's. */
 const SIDE_POOL_SIZE = 5;
 const MAX_POOL_SIZE = 10_000;
 
@@ -88,8 +71,7 @@ export const SQL_SERVER_RULES = {
   table: rules.withDefault(DEFAULT_TABLES.locks, lockTables),
   createTable: rules.withDefault(true, rules.bool),
   commandTimeout: rules.durationOr(1_000),
-  // Shorter than the default `wait`, so that a call reports an exhausted pool or a connection error before it times
-  // out.
+  // Shorter than the default `wait`, so that a call can report why it has no connection.
   connectTimeout: rules.durationOr(4_000),
   maxConnections: rules.optional(rules.count(1, MAX_POOL_SIZE)),
   ...DATA_LOSS_RULES,
@@ -104,12 +86,7 @@ const ADDRESS_OPTIONS = ['host', 'port', 'database', 'socketPath'];
 const CLIENT_ADVICE =
   "Pass the URL or the options of its database, or pass a driver's pool or an ORM as the option pool";
 
-/**
- * Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password.
- *
- * @param urlOption the driver's option for a URL
- * @param translate returns the driver's options for a URL and the option `ssl` beside it
- */
+/** Returns a rule for a URL or the driver's options. Its errors omit the value, which may contain a password. */
 export function connection(
   url: ServerUrl,
   urlOption: UrlOption,
@@ -174,8 +151,8 @@ function refuseContradiction(
 }
 
 /**
- * Refuses options without a URL whose address is written but unset, because the driver would use its default server or
- * database. Options that are left out may come from the driver's own variables, such as `PGHOST`.
+ * An address that is present but empty would select the driver's default server. An omitted one may come from variables
+ * such as `PGHOST`.
  */
 function requireAddress(config: DriverConfig, name: string, callSite: string): void {
   const requireSet = (option: string): void => {
@@ -194,7 +171,7 @@ type Address = Partial<
   Record<'uri' | 'connectionString' | 'host' | 'port' | 'database' | 'socketPath', string | number | undefined>
 >;
 
-/** Returns the host, port and database of a driver configuration, without credentials. */
+/** Returns the host, port and database, without credentials. */
 export function addressOf(config: unknown, defaults: Address): string {
   const given = Object(config) as Address;
   const { host, port, database, socketPath } = {
@@ -207,8 +184,8 @@ export function addressOf(config: unknown, defaults: Address): string {
 }
 
 /**
- * Refuses settings in which a malformed URL has left a password in the name of the server or the database, as
- * `user:password@host/database` does. The driver accepts that, and its errors and ours would show the password.
+ * A malformed URL, such as `user:password@host/database`, leaves its password in the host or the database, where errors
+ * would show it.
  */
 export function refuseMisreadUrl(config: unknown, callSite: string): void {
   const given = Object(config) as Address;
@@ -241,7 +218,6 @@ function parseAddress(text: string): Address {
   return { host: unescape(hostname), port, ...query, database: pathname.slice(1) };
 }
 
-/** @throws LockOptionsError if the driver's option `stream` is one stream, which the store would share and destroy */
 export function requireStreamFactory(config: DriverConfig | undefined, callSite: string): void {
   if (!config?.['stream'] || typeof config['stream'] === 'function') return;
   throw optionError(
@@ -251,12 +227,7 @@ export function requireStreamFactory(config: DriverConfig | undefined, callSite:
   );
 }
 
-/**
- * Returns the size of the store's pool.
- *
- * @param driverOption the option in `connection` with which the driver sets that size
- * @throws LockOptionsError if both that option and `maxConnections` are set
- */
+/** @param driverOption the driver's own option for that size */
 export function poolSizeOf(
   options: { readonly pool: unknown; readonly config: DriverConfig; readonly maxConnections: number | undefined },
   driverOption: string,

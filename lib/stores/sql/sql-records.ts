@@ -11,16 +11,12 @@ import { SqlRunner } from './sql-runner.js';
 import { parameters, type SqlResult, type Statement } from './statement.js';
 import { SWEEP_LIMIT, Sweeper } from './sweeper.js';
 
-/**
- * The statements of an idempotency record table. Each runs in autocommit mode. Rows expire by the server's clock.
- *
- * Parameters: `@id` (32 bytes), `@key` (for display), `@owner`, `@fingerprint`, `@response`, `@ttl` (ms), `@limit`.
- */
+/** The statements of a record table. Each runs in autocommit mode on the server's clock. */
 export interface RecordStatements {
   /**
-   * `@id @key @owner @fingerprint @ttl`. Selects the live row: `owner` (NULL once completed), `fingerprint` and
-   * `response`. If there is none, it may acquire the key and return the new row, with the owner of the lease that it
-   * has `replaced`. If it returns no row, the caller runs {@link take} or retries.
+   * `@id @key @owner @fingerprint @ttl`. Selects the live row, whose `owner` is NULL once completed. If there is none,
+   * it may acquire the key, and also return the owner that it has `replaced`. Without a row, the caller runs
+   * {@link take} or retries.
    */
   readonly read: Statement;
   /** The same parameters. Inserts a lease, or replaces an expired row. */
@@ -31,14 +27,11 @@ export interface RecordStatements {
   readonly complete: Statement;
   readonly release: Statement;
   readonly extend: Statement;
-  /** `@id`. Selects the live row like {@link read}, but changes nothing. */
+  /** `@id`. Like {@link read}, but changes nothing. */
   readonly inspect: Statement;
   /** `@id`. Deletes the live row if it is completed. */
   readonly forget: Statement;
-  /**
-   * `@limit`. Deletes up to `@limit` expired rows, which it finds through the index. Skips locked rows, and
-   * leases that have expired recently.
-   */
+  /** `@limit`. Deletes expired rows, except locked ones and leases that have expired recently. */
   readonly sweep: Statement;
 }
 
@@ -55,7 +48,7 @@ export class SqlRecords implements RecordStore {
   readonly #sweeper = new Sweeper(() => this.#lifecycle.use((statements) => this.#sweep(statements)), this.#warn);
   readonly #runner: SqlRunner;
   readonly #watchers = new KeyListeners();
-  /** The statements are built when the store opens, because the table's schema is not known earlier. */
+  /** Built when the store opens, because the schema is not known earlier. */
   readonly #lifecycle: Lifecycle<RecordStatements>;
 
   /** @param statementsOf takes the quoted, qualified name of the table */
@@ -115,7 +108,7 @@ export class SqlRecords implements RecordStore {
   }
 
   async release(key: string, owner: string): Promise<boolean> {
-    // An acquisition that has timed out could otherwise write the lease after it has been removed.
+    // An acquisition that has timed out could otherwise rewrite the removed lease.
     await this.database.pool.terminated().catch(() => undefined);
     return this.#change('release', key, { owner });
   }
@@ -140,8 +133,8 @@ export class SqlRecords implements RecordStore {
 
   async #open(): Promise<RecordStatements> {
     const statements = this.statementsOf((await this.#runner.setUp()).lock);
-    // These match nothing. Unlike the checks, they fail on a read-only server even for a privileged user, and under a
-    // setting that forbids them.
+    // These match nothing, but fail on a read-only server even for a privileged user, and under a setting that forbids
+    // them.
     const nothing = { id: keyHash(''), owner: '', ttl: 0, limit: 0 };
     for (const statement of [statements.release, statements.extend, statements.sweep]) {
       await this.#runner.run({ priority: 'call' }, statement, nothing);
@@ -150,7 +143,6 @@ export class SqlRecords implements RecordStore {
     return statements;
   }
 
-  /** @param listener delivers the ids (hex) of records that were completed or released */
   #watch(listener: SqlListener, key: string, notify: () => void): RecordWatch {
     const unwatch = this.#watchers.add(keyHash(key).toString('hex'), notify);
     let isStopped = false;

@@ -9,25 +9,17 @@ import type { SqlDatabase } from './sql-database.js';
 import { parameters, type RunSql, type SqlResult, type Statement } from './statement.js';
 import { VERBATIM, type TextCodec } from './text-codec.js';
 
-/** How often a call is repeated on another connection after a read-only server has refused it. */
 const READ_ONLY_RETRIES = 2;
 // Each conflict means that another statement made progress. Under a strict isolation level, many can occur in a row.
 const MAX_ATTEMPTS = 20;
 
-/**
- * Runs the statements of a store on any free connection, in autocommit mode and outside the application's transactions.
- * It sets up their tables, and examines them again when a statement fails because of them.
- */
+/** Sets up a store's tables, and runs its statements in autocommit mode on any free connection. */
 export class SqlRunner {
-  /** The problems in the server's settings that {@link setUp} has found. */
   warnings: readonly string[] = [];
-  /** The codec for the encoding that {@link setUp} has found. */
   codec: TextCodec = VERBATIM;
-  /** The tables, once they have been verified. */
   #verified: TableUser | undefined;
   #repairing: Promise<void> | undefined;
 
-  /** @param closed aborts when the store is closed */
   constructor(
     private readonly database: SqlDatabase,
     private readonly feature: 'locks' | 'records',
@@ -35,19 +27,13 @@ export class SqlRunner {
     private readonly warn: (warning: string) => void,
   ) {}
 
-  /** The server, and the table once {@link setUp} has found its schema. */
   get description(): string {
     const { ddl, pool } = this.database;
     const set = this.#verified?.set;
     return set ? `${pool.address}, table ${ddl.quote(set, set.tables.lock)}` : pool.address;
   }
 
-  /**
-   * Locates the tables, creates them if `createTable` is set, and verifies that they are usable.
-   *
-   * @returns their quoted, qualified names
-   * @throws LockOptionsError when the server is unsuitable, or an object or a privilege is missing
-   */
+  /** Locates, creates and verifies the tables, and returns their quoted, qualified names. */
   async setUp(): Promise<LockTables> {
     const { database } = this;
     const user = await this.#locate().catch((error: unknown) => {
@@ -62,7 +48,6 @@ export class SqlRunner {
     return Object.fromEntries(quoted) as LockTables;
   }
 
-  /** Closes the connections to the server. */
   async close(): Promise<void> {
     this.database.listener?.close();
     await this.database.pool.close();
@@ -72,12 +57,7 @@ export class SqlRunner {
     return this.use(turn, (run) => run(statement.text, parameters(statement, values)));
   }
 
-  /**
-   * Calls `work` on a pooled connection, and repeats it if the server rolls its statement back or its tables had to be
-   * restored. Rejects without calling it if the caller has gone.
-   *
-   * @param again decides whether `work` is repeated after an error
-   */
+  /** Calls `work` on a pooled connection. By default, repeats it after a conflict, or once its tables are restored. */
   async use<T>(
     turn: Turn,
     work: (run: RunSql) => Promise<T>,
@@ -146,12 +126,7 @@ export class SqlRunner {
     );
   }
 
-  /**
-   * Examines the tables after a statement has failed because of them, and creates the missing ones that it may.
-   *
-   * @returns whether the statement can be repeated
-   * @throws LockStoreError that names the object and the fix
-   */
+  /** Restores missing tables if it may, and returns whether the failed statement can be repeated. */
   async #repair(error: unknown): Promise<boolean> {
     const fault = faultOf(this.database.ddl, error);
     if (fault === undefined || this.#verified === undefined) return false;

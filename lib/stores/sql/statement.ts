@@ -4,25 +4,21 @@ export interface Statement {
   readonly names: readonly string[];
 }
 
-/** A statement with its values, for statements that take lists. */
 export interface BoundStatement {
   readonly text: string;
   readonly params: readonly unknown[];
 }
 
-/** The result of a statement. */
 export interface SqlResult {
   readonly rows: readonly Readonly<Record<string, unknown>>[];
-  /** The number of affected rows. */
   readonly changes: number;
   /** MySQL and MariaDB: the auto-increment value or `LAST_INSERT_ID(…)` of the statement. */
   readonly insertId?: bigint | undefined;
 }
 
-/** Runs one statement on any connection, within the command timeout. */
 export type RunSql = (text: string, params: readonly unknown[]) => Promise<SqlResult>;
 
-/** `dollar`: `$1`, and one number for every use of a name. `question`: `?`, once for each use. */
+/** `dollar` numbers each name once (`$1`), and `question` has a `?` for each use. */
 type ParameterStyle = 'dollar' | 'question';
 
 /** Replaces each `@name` with the driver's placeholder. MySQL's `@@variable` is left unchanged. */
@@ -39,7 +35,6 @@ export function statement(style: ParameterStyle, text: string): Statement {
   return { text: replaced.replaceAll(/\s+/g, ' ').trim(), names };
 }
 
-/** Returns the values of a statement's parameters in order. */
 export function parameters({ names }: Statement, values: Readonly<Record<string, unknown>>): unknown[] {
   return names.map((name) => values[name]);
 }

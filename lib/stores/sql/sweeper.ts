@@ -3,13 +3,11 @@ import { inBackground } from '../../utils/async-context.js';
 
 const INTERVAL_MS = 60_000;
 
-/** The most rows that one statement of a sweep deletes. It limits how long other writers can be blocked. */
+/** Limits how long a sweep can block other writers. */
 export const SWEEP_LIMIT = 500;
 
 /**
- * Returns whether the sweep of a lock table should continue, given the numbers of rows and tickets that it has deleted.
- *
- * That table has no index on the expiry, which would slow down every lock. As in Redis's active expiry, each sweep
+ * The lock table has no index on the expiry, which would slow down every lock. As in Redis's active expiry, each sweep
  * examines the next {@link SWEEP_LIMIT} keys instead, and continues while a tenth of them have expired.
  */
 export function hasLockBacklog(rows: number, tickets: number): boolean {

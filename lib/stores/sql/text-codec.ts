@@ -14,11 +14,7 @@ export const VERBATIM: TextCodec = { encode: unchanged, decode: unchanged, encod
 const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 const unescape = (_: string, hex: string): string => String.fromCharCode(Number.parseInt(hex, 16));
 
-/**
- * Creates a codec that writes characters as JSON does, such as `\u8ba2`.
- *
- * @param missing matches each UTF-16 code unit that the encoding lacks
- */
+/** Escapes the UTF-16 code units that match `missing` as JSON does, such as `\u8ba2`. */
 export function escaping(missing: RegExp): TextCodec {
   const encodeJson = (json: string): string => json.replaceAll(missing, escape);
   return {

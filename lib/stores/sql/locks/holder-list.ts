@@ -4,15 +4,14 @@ import type { HolderInfo, StoreHolder, StoreInspection } from '../../../core/con
 import { parseJson } from '../../../utils/parse-json.js';
 import type { KeyRow } from './lock-table.js';
 
-/** One holder of a shared lock or permit. Times are in ms, on the table's clock. */
+/** Times are in ms, on the table's clock. */
 export interface Holder {
   readonly owner: string;
-  /** How many holders it allows, itself included. */
   readonly limit: number;
   readonly since: number;
   readonly until: number;
   readonly label: string;
-  /** The stored entry if it is not understood, to be written back as it is. */
+  /** An entry that is not understood, which is written back unchanged. */
   readonly entry?: unknown;
 }
 
@@ -24,13 +23,10 @@ type Entry = readonly [owner: string, limit: number, since: number, until: numbe
 const isEntry = (value: unknown): value is Entry =>
   Array.isArray(value) && value.map((field) => typeof field).join() === 'string,number,number,number,string';
 
-/**
- * A regular expression for the servers. It matches the text of an entry up to its label, and has no backslash, whose
- * meaning in SQL depends on a setting.
- */
+/** Matches an entry up to its label, on a server. Avoids backslashes, whose meaning in SQL depends on a setting. */
 export const ENTRY_START = '^[^{"] *"[^",]*"(, *[0-9.]+){3}, *"';
 
-/** Returns the holders of a row. An entry of a later release counts as an exclusive holder until the row expires. */
+/** An entry of a later release counts as an exclusive holder until the row expires. */
 export function liveHolders({ now, holders, label, remaining }: Row): Holder[] {
   if (holders === undefined) return [];
   return entriesOf(holders)
@@ -43,7 +39,6 @@ export function liveHolders({ now, holders, label, remaining }: Row): Holder[] {
     .filter(({ until }) => until > now);
 }
 
-/** A column that is not a list of holders is one unknown entry. */
 function entriesOf(holders: string): unknown[] {
   const entries = parseJson(holders);
   return Array.isArray(entries) && entries.length > 0 ? entries : [holders];
@@ -52,7 +47,6 @@ function entriesOf(holders: string): unknown[] {
 /** Creates the owner of a shared row. Each write needs a new one, because 0.1.0 compares it to swap the row. */
 export const newVersion = (): string => randomBytes(16).toString('hex');
 
-/** Returns a limit as the tables store it. */
 export const storedLimit = (limit: number): number => (limit === Infinity ? 0 : limit);
 
 export function formatHolders(holders: readonly Holder[]): string {
@@ -63,9 +57,7 @@ export function formatHolders(holders: readonly Holder[]): string {
   );
 }
 
-/**
- * Returns the holder to report to a waiter. For a shared row, `remaining` is the time until the first lease expires.
- */
+/** Returns the holder to report to a waiter. For a shared row, `remaining` is that of the first lease to expire. */
 export function holderOf(state: KeyRow): HolderInfo | undefined {
   if (state.owner === undefined) return undefined;
   const { owner, label, remaining } = state;
@@ -74,7 +66,6 @@ export function holderOf(state: KeyRow): HolderInfo | undefined {
   return { label: holders[0].label, remaining: Math.min(...holders.map(({ until }) => until)) - state.now };
 }
 
-/** Returns the inspection result for a row with several holders. */
 export function inspectShared(state: Row, waiters: number | undefined): StoreInspection | undefined {
   const live = liveHolders(state);
   const holders = live.map(({ owner, label, since, until, entry }): StoreHolder => ({

@@ -12,7 +12,7 @@ interface Lane<Call, Result> {
   inFlight: number;
 }
 
-/** Limits the batches of calls that are in flight for a key. The calls that arrive meanwhile form its next batch. */
+/** Limits the batches in flight for each key. Calls that arrive meanwhile form the next batch. */
 export class KeyBatches<Call, Result> {
   readonly #lanes = new Map<string, Lane<Call, Result>>();
 
@@ -34,7 +34,7 @@ export class KeyBatches<Call, Result> {
     });
   }
 
-  /** Sends batches until none is left. Never rejects. */
+  /** Never rejects. */
   async #drain(key: string, lane: Lane<Call, Result>): Promise<void> {
     while (lane.next.length > 0) {
       const batch: Pending<Call, Result>[] = [];

@@ -3,7 +3,6 @@ import { ServerTable, type ServerTableOptions } from './server-table.js';
 import { SqlStore } from './sql-store.js';
 import { ServerWaiters, type ServerPace } from './sql-waiters.js';
 
-/** Creates the lock store on PostgreSQL or MySQL. */
 export function serverStore(database: SqlDatabase, options: ServerTableOptions & ServerPace): SqlStore {
   const { pollInterval, fastPollInterval } = options;
   const ticketLife = Math.max(1_000, 4 * pollInterval, 10 * fastPollInterval);

@@ -34,14 +34,13 @@ import type {
 type Values = Readonly<Record<string, unknown>>;
 type Release = Pick<LeaseRequest, 'key' | 'owner'>;
 
-/** The first attempt of an acquisition. */
 interface FirstAttempt {
   readonly key: string;
   readonly acquisition: Acquisition;
   readonly onSend: () => void;
 }
 
-/** The parts that are built when the store opens, because the schema of its tables is not known earlier. */
+/** Built when the store opens, because the schema is not known earlier. */
 interface Opened {
   readonly dialect: LockDialect;
   readonly acquisitions: Batcher<FirstAttempt, Grant | false, RunSql>;
@@ -55,12 +54,12 @@ export interface ServerTableOptions extends Pick<StoreGuarantees, 'wakeUp'> {
 
 const BEFORE_FIRST_ID = Buffer.alloc(0);
 const LAST_ID = Buffer.alloc(32, 0xff);
-// How long `acquireUnlessQueues` is skipped after it has failed: about the lifetime of a queue's last tickets.
+// How long `acquireUnlessQueues` is skipped after a refusal: about the lifetime of a ticket.
 const FAST_PATH_PAUSE_MS = 2_000;
 
 const NO_TICKET: Refused = { granted: false, ahead: 0, queued: false };
 
-/** A lock table on PostgreSQL or MySQL. Every statement runs in autocommit mode. */
+/** A lock table on PostgreSQL or MySQL. */
 export class ServerTable implements LockTable {
   readonly name: string;
   readonly guarantees: StoreGuarantees;
@@ -68,11 +67,9 @@ export class ServerTable implements LockTable {
   readonly #lifecycle: Lifecycle<Opened>;
   readonly #runner: SqlRunner;
   readonly #blocked = new BlockedKeys();
-  /** The removals of tickets that are in flight, by the owner that has joined. */
+  /** The ticket removals in flight, by owner. */
   readonly #dequeues = new Map<string, Promise<void>>();
-  /** The time until which `acquireUnlessQueues` is skipped, because it would probably fail. */
   #queuesUntil = -Infinity;
-  /** The id after which the next sweep continues. */
   #sweptUpTo = BEFORE_FIRST_ID;
 
   constructor(
@@ -185,7 +182,7 @@ export class ServerTable implements LockTable {
         label: codec.encodeJson(JSON.stringify(joiner.label.toWellFormed())),
       })),
     };
-    // Room is kept for the joiners, so this must not wait behind a backlog.
+    // Other waiters leave room for the joiners, so this must not wait behind a backlog.
     const grant = await this.#writeRow(key, 'release', async (run): Promise<Grant | undefined> => {
       const start = performance.now();
       const fence = await this.#dialect.holders.join(run, join);
@@ -199,7 +196,7 @@ export class ServerTable implements LockTable {
   async update(key: string, updates: readonly HolderUpdate[], priority: Priority): Promise<ReadonlySet<string>> {
     const send: RunSql = (text, params) => this.#writeRow(key, priority, (run) => run(text, params));
     const holders = await this.#dialect.holders.update(send, keyHash(key), updates);
-    // After its release, the ticket of a holder would keep others from the key.
+    // A ticket that outlives its owner's release would block other callers.
     for (const { owner, ttl } of updates) if (ttl === undefined) await this.#dequeues.get(owner);
     return new Set(holders);
   }
@@ -229,7 +226,7 @@ export class ServerTable implements LockTable {
   }
 
   async abandon(key: string, owner: string): Promise<void> {
-    // A statement that has timed out could otherwise write the row or the ticket after it has been removed.
+    // A statement that has timed out could otherwise rewrite the removed row or ticket.
     await this.database.pool.terminated();
     await this.#runner.use(this.#turnFor(key, 'cleanup'), (run) =>
       this.#dialect.abandon(run, hashedOwner({ key, owner })),
@@ -242,7 +239,7 @@ export class ServerTable implements LockTable {
     const renewals = new Map(await this.#dialect.renew(send, hashed));
     const renewWaiting = this.#dialect.renewWaiting?.bind(this.#dialect);
     if (renewWaiting === undefined) return renewals;
-    // One at a time and until the first failure, so that locked rows cost the batch one connection and one timeout.
+    // Stops at the first failure, so that locked rows cost the batch only one connection and one timeout.
     for (const lease of hashed) {
       if (renewals.get(lease.owner) !== 'unknown' || this.#blocked.has(lease.key)) continue;
       try {
@@ -305,7 +302,7 @@ export class ServerTable implements LockTable {
     return { dialect, acquisitions: this.#acquireBatcher(dialect), releases: this.#releaseBatcher(dialect) };
   }
 
-  /** The ticket of a holder blocks nobody, so its grant need not wait for this. If it fails, the ticket expires. */
+  /** A holder's ticket blocks nobody, so the grant need not wait. If this fails, the ticket expires. */
   #dequeueInBackground(key: string, owners: readonly string[]): void {
     const forget = (): void => owners.forEach((owner) => this.#dequeues.delete(owner));
     const dequeued = this.dequeue(key, owners, 'release').then(forget, forget);
@@ -396,8 +393,8 @@ export class ServerTable implements LockTable {
 }
 
 /**
- * Sends a read, a renewal and a sweep that match nothing, so that a read-only server, or a setting that forbids one of
- * them, fails the start-up. Later, it would cost the holders their locks.
+ * Sends statements that match nothing, so that a server which forbids them fails the start-up. A later failure would
+ * cost the holders their locks.
  */
 async function probeStatements(run: RunSql, dialect: LockDialect): Promise<void> {
   const { readState, sweepLocks, sweepTickets } = dialect.statements;

@@ -24,20 +24,19 @@ import { SharedLocks } from './shared-locks.js';
 import { pollDelay, type SqlWaiters } from './sql-waiters.js';
 
 const NEW_TICKET_POLL_MS = 20;
-/** The poll interval of a long wait, as a fraction of the time for which nothing has changed. */
+/** The poll interval of a long wait, as a fraction of the time without a change. */
 const SLOWDOWN_FRACTION = 1 / 20;
 const MAX_SLOWDOWN_MS = 500;
-/** How much sooner a waiter for a permit polls after its queue has moved, because each holder frees one in turn. */
+/** A waiter for a permit polls sooner after its queue has moved, because further permits will follow. */
 const MOVING_QUEUE_SPEED_UP = 4;
 const MAX_RENEWAL_BATCH = 500;
 
 /**
- * A store in which each lock is a table row with a lease, measured on the table's clock.
+ * A store in which each lock is a table row with a lease.
  *
- * Waiting processes are served in arrival order: each has a numbered ticket, and a live ticket is never overtaken. A
- * ticket expires `ticketLife` (at least a second; two after a long wait) after its last renewal, so a crashed waiter
- * blocks the queue no longer than that. A process that stalls for longer may be overtaken, but regains its position
- * when it resumes.
+ * Waiting processes are served in the order of their tickets. A ticket expires `ticketLife` ms after its last renewal,
+ * which limits how long a crashed waiter blocks the queue. A process that stalls for longer may be overtaken, but
+ * regains its position when it resumes.
  */
 export class SqlStore implements LockStore {
   readonly name: string;
@@ -49,13 +48,11 @@ export class SqlStore implements LockStore {
   readonly #shared: SharedLocks;
   readonly #releaser: Releaser;
   readonly #sharedReleaser: Releaser;
-  /** Whether this process has ever requested a shared lock or a permit. */
   #shares = false;
   /** The holds by owner, so that an owner that retries receives the same token. */
   readonly #holds = new Map<string, LeaseHold>();
   readonly #pruner = new Pruner(() => this.#forgetExpired());
 
-  /** @param ticketLife the lifetime of a ticket that no poll renews, in ms */
   constructor(
     private readonly table: LockTable,
     private readonly waiters: SqlWaiters,
@@ -93,7 +90,7 @@ export class SqlStore implements LockStore {
       if (result instanceof LeaseHold) return { acquired: true, hold: result };
       const { holder, queued = true } = result;
       if (!request.wait) return { acquired: false, holder };
-      // Reported now, so that a short wait that times out before the first poll ends as contention.
+      // Reported now, so that a wait that ends before the first poll counts as contention.
       request.onStatus({ kind: 'contended', holder, queued });
       if (request.mode.limit > 1) return this.#waitShared(request, result);
       return waitLoop(request, this.waiters, this.#poller(request));
@@ -149,7 +146,6 @@ export class SqlStore implements LockStore {
     return this.table.close();
   }
 
-  /** Makes one attempt. @param again whether the owner is already waiting */
   #attempt(request: AcquireRequest, ticketLife: number | undefined, again = false): Promise<AttemptResult> {
     if (request.mode.limit > 1) {
       this.#shares = true;
@@ -161,8 +157,8 @@ export class SqlStore implements LockStore {
   }
 
   /**
-   * Returns the poll of one waiter. It slows down while the waiter's position and the holder stay the same, as for a
-   * leader's candidate, so that it delays a hand-off by a small part of the time that the key was held.
+   * Polls more slowly while the position and the holder stay the same, as for a leader's candidate. That delays a
+   * hand-off by only a fraction of the holding time.
    */
   #poller(request: AcquireRequest): Attempt {
     const speedUp = request.mode.limit > 1 && this.guarantees.wakeUp === 'poll' ? MOVING_QUEUE_SPEED_UP : 1;
@@ -182,9 +178,7 @@ export class SqlStore implements LockStore {
     };
   }
 
-  /**
-   * Waits for a shared lock or a permit. The poll of another waiter in this process can also wake it.
-   */
+  /** The poll of another waiter in this process can also wake this one. */
   async #waitShared(request: AcquireRequest, refused: Refused): Promise<AcquireResult> {
     const wakeSignal = new WakeSignal();
     const stopWaiting = this.#shared.addWaiter(request.owner, wakeSignal);

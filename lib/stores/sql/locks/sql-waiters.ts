@@ -5,35 +5,30 @@ import type { Waiters } from '../../common/wait-loop.js';
 import type { SqlListener } from '../sql-database.js';
 import type { LockTable, Refused } from './lock-table.js';
 
-// Polls just after the expiry, to allow for rounding and for the time that a statement takes to arrive.
+// Allows for rounding, and for the time that a statement takes to arrive.
 const EXPIRY_MARGIN_MS = 1;
 
 export interface ServerPace {
-  /** The poll interval of the first waiter while notifications work, in ms. */
+  /** The first waiter's interval while notifications work, in ms. */
   readonly pollInterval: number;
-  /** The poll interval of the first waiter without notifications, in ms. */
+  /** The same without notifications. */
   readonly fastPollInterval: number;
 }
 
 export interface PollPace {
-  /** The poll interval of the first waiter, in ms. */
+  /** The first waiter's interval, in ms. */
   readonly pollInterval: number;
-  /** The minimum poll interval in ms, unless the holder's lease expires sooner. */
+  /** A lower bound, unless the holder's lease expires sooner. */
   readonly minInterval?: number;
-  /**
-   * The extra delay after a lease expires, in ms, for all but the first waiter. They poll only in case the first has
-   * died.
-   */
+  /** The extra delay after a lease expires for later waiters, which poll only in case the first has died. */
   readonly followerDelay?: number;
 }
 
-/** The waiters of one process, and their poll intervals. */
 export interface SqlWaiters extends Waiters {
   readonly pace: PollPace;
   readonly listener?: SqlListener | undefined;
-  /** Set by the store. Called with an owner that the server has named as next in its queue. */
+  /** Called with an owner that the server has named as next in its queue. */
   onTurn?: ((owner: string) => void) | undefined;
-  /** Ends every wait with `reason`. */
   close(reason: unknown): void;
 }
 
@@ -67,8 +62,8 @@ export class ServerWaiters implements SqlWaiters {
   delete({ key, owner, mode, signal }: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void {
     if (this.#wakeSignals.get(owner) === wakeSignal) this.#wakeSignals.delete(owner);
     this.listener?.removeWaiter();
-    // The hand-off of a permit or a shared lock cancels a wait, whose ticket would keep other processes from the key.
-    // The engine also calls abandon(), but clean-up gets no connection while calls are waiting for one.
+    // The hand-off of a permit or a shared lock cancels a wait, whose ticket would block other processes. The engine
+    // also calls abandon(), but that gets no connection while calls are waiting for one.
     if (failed && signal.aborted && mode.limit > 1) this.table.dequeue(key, [owner], 'release').catch(() => undefined);
   }
 
@@ -77,10 +72,6 @@ export class ServerWaiters implements SqlWaiters {
   }
 }
 
-/**
- * Returns the delay until the next poll, in ms. It grows with the queue position, but is capped by the holder's lease
- * and by a quarter of the ticket's lifetime.
- */
 export function pollDelay(
   { ahead, holder }: Refused,
   { pollInterval, minInterval = 0, followerDelay = 0, ticketLife }: PollPace & { readonly ticketLife: number },

@@ -7,7 +7,7 @@ import { parameters, statement, type RunSql } from '../statement.js';
 import { isLockedRow, isRowError } from './mysql-errors.js';
 import { leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
 
-/** A batch of acquisitions takes three round trips. Fewer calls finish sooner alone, on the pool's connections. */
+/** A batch takes three round trips, so fewer acquisitions finish sooner on separate connections. */
 const MIN_ACQUISITIONS = 16;
 
 /** An alias that no `table` option can equal. */
@@ -17,10 +17,9 @@ const LEASE = statement('question', leaseRow('@owner'));
 
 const idsOf = (rows: readonly HashedOwner[]): Buffer[] => rows.map(({ id }) => id);
 const ownersOf = (rows: readonly HashedOwner[]): string[] => rows.map(({ owner }) => owner);
-/** Returns the id as `HEX()` writes it. */
 const hexOf = ({ id }: HashedOwner): string => id.toString('hex').toUpperCase();
 
-/** The batches of MySQL and MariaDB, whose writes cannot return rows, and whose inserts cannot skip a locked one. */
+/** Batches for MySQL and MariaDB, whose writes cannot return rows, and whose inserts cannot skip a locked one. */
 export class MysqlBatches implements LockBatches {
   readonly isKeyError = isRowError;
 
@@ -48,11 +47,11 @@ export class MysqlBatches implements LockBatches {
   }
 
   /**
-   * Returns the acquisitions whose key is their own, or is free and has no live ticket of another owner. A ticket that
-   * is written after this read has arrived after them.
+   * Returns the acquisitions that already hold their key, or find it free and without another owner's ticket. A ticket
+   * that is written after this read has arrived later, and so is not overtaken.
    *
-   * It also tests that no row is locked, because MySQL cannot limit the wait of an insert to less than a second. As a
-   * part of the insert, this read would keep its gap locks, and two batches would deadlock.
+   * It also tests that no row is locked, because MySQL cannot limit an insert's wait to less than a second. As a part
+   * of the insert, this read would keep its gap locks, and two batches would deadlock.
    */
   async #findInTurn(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<HashedAcquisition[]> {
     const { lock, waiter } = this.names;
@@ -73,10 +72,10 @@ export class MysqlBatches implements LockBatches {
     });
   }
 
-  /** Takes the keys that are still free, and returns the tokens by owner. */
+  /** Returns the fencing tokens of the winners. */
   async #take(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<Map<string, bigint>> {
     const { lock } = this.names;
-    // All batches lock their rows in one order, so that none waits for another that waits for it.
+    // A common order keeps batches from deadlocking.
     const sorted = [...acquisitions].sort((a, b) => a.id.compare(b.id));
     const parts = [PLACEHOLDER, LEASE];
     const values = parts.flatMap(({ text }) => sorted.map(() => text));
@@ -92,7 +91,7 @@ export class MysqlBatches implements LockBatches {
   }
 }
 
-/** Takes the ids, and then the owners. Each owner has one key, so the lists match no pair that is not in `rows`. */
+/** Binds the ids, and then the owners. Each owner has one key, so no other pair can match. */
 function ownedBy(rows: readonly HashedOwner[]): string {
   return `${ON_PRIMARY} AND id IN (${placeholders(rows)}) AND owner IN (${placeholders(rows)})`;
 }

@@ -17,7 +17,6 @@ import { socketOf } from './mysql2-internals.js';
 const QUERY = /^[\s(]*(SELECT|SHOW)\b/;
 const PLAIN_TEXT = /^[\w.-]*$/;
 
-/** A connection that is checked out of a mysql2 pool. */
 export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly isSocketError = isSocketError;
@@ -27,7 +26,7 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
     client: MysqlClient,
     private readonly address: string,
     lender: Lender,
-    /** The statements to prepare. Cleared permanently if the server or a proxy rejects prepared statements. */
+    /** The statements to prepare. Cleared if the server or a proxy rejects one. */
     private readonly prepared: Set<string>,
   ) {
     super(client, `mysql at ${address}`, lender);
@@ -71,10 +70,6 @@ export class MysqlConnection extends PooledConnection<MysqlClient, MysqlReply> {
   }
 }
 
-/**
- * @param isQuery whether the statement returns rows
- * @throws LockStoreError when the reply does not match the kind of statement
- */
 function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
   if (isQuery) return { rows: readRows(reply), changes: 0 };
   if (Array.isArray(reply)) throw notUnderstood(reply, 'affectedRows');
@@ -87,14 +82,14 @@ function readReply(reply: MysqlReply, isQuery: boolean): SqlResult {
 }
 
 /**
- * Converts a string with special characters to bytes, so that it means the same in every character set and SQL mode.
- * mysql2 would escape it with backslashes, which the mode NO_BACKSLASH_ESCAPES treats as literal characters.
+ * Sends a string with special characters as bytes, which mean the same in every character set and SQL mode. mysql2's
+ * escaping fails under NO_BACKSLASH_ESCAPES.
  */
 function portable(value: unknown): unknown {
   return typeof value === 'string' && !PLAIN_TEXT.test(value) ? Buffer.from(value, 'utf8') : value;
 }
 
-/** Inlines the values into a statement. mysql2's formatting is avoided because `queryFormat` may have replaced it. */
+/** Avoids mysql2's formatting, because `queryFormat` may have replaced it. */
 function inlined(text: string, values: readonly unknown[]): string {
   let next = 0;
   return text.replaceAll('?', () => literal(values[next++]));

@@ -13,7 +13,6 @@ const UNSAFE_NAME = /[?@]|\s\s|[^\S ]/;
 
 const LOG_FLUSH = 'innodb_flush_log_at_trx_commit';
 
-/** Describes the database of a lock store or a record store. Its pool connects on first use. */
 export function mysqlDatabase(settings: MysqlSettings): SqlDatabase & { readonly pool: MysqlClientPool } {
   const pool = new MysqlClientPool(settings);
   return {
@@ -39,10 +38,6 @@ export function mysqlDatabase(settings: MysqlSettings): SqlDatabase & { readonly
   };
 }
 
-/**
- * @param version the result of `VERSION()`
- * @throws LockOptionsError if the server is older than MySQL 8.0 or MariaDB 10.6
- */
 export function requireSupportedVersion(version: string, address: string, callSite: string): void {
   const [product, minMajor, minMinor] = version.includes('MariaDB')
     ? (['MariaDB', 10, 6] as const)
@@ -55,7 +50,7 @@ export function requireSupportedVersion(version: string, address: string, callSi
   );
 }
 
-/** Reads the settings of the session by name. Unlike `@@name`, SHOW does not fail for one that the server lacks. */
+/** Unlike `@@name`, SHOW does not fail for a variable that the server lacks. */
 async function readVariables(run: RunSql): Promise<ReadonlyMap<string, string>> {
   const { rows } = await run(
     `SHOW SESSION VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'sql_mode', '${LOG_FLUSH}')`,
@@ -72,7 +67,7 @@ function lossySettingsOf(logFlush: string | undefined): LossySetting[] {
   ];
 }
 
-/** @throws LockOptionsError for a setting that no statement of the start-up would reveal */
+/** Refuses the settings that no statement of the start-up would reveal. */
 function requireSupportedSettings(variables: ReadonlyMap<string, string>, address: string, callSite: string): void {
   // A replica would run the statement itself, and `ON_PRIMARY` fails there.
   if (variables.get('log_bin') !== 'OFF' && variables.get('binlog_format') === 'STATEMENT') {
@@ -90,12 +85,7 @@ function requireSupportedSettings(variables: ReadonlyMap<string, string>, addres
   }
 }
 
-/**
- * Returns the database that contains the tables. Statements name it, because connections may select different ones.
- *
- * @param configured the database in the pool's configuration, if any
- * @throws LockOptionsError when no database is selected
- */
+/** Statements name the database of the tables, because connections may select different ones. */
 export async function findDatabase(run: RunSql, configured: string | undefined, callSite: string): Promise<string> {
   const selected = async () => (await run('SELECT DATABASE() AS selected', [])).rows[0]?.['selected'];
   const database = configured ?? unlessNull(await selected(), 'selected', readText);

@@ -13,19 +13,16 @@ export interface MysqlPool {
   readonly end: (...args: never[]) => unknown;
 }
 
-/** The result of a statement in the callback API: rows, or a result header. */
 export type MysqlReply = readonly unknown[] | { readonly affectedRows?: unknown; readonly insertId?: unknown };
 
-/** A pooled connection with the callback API, which the promise API wraps. */
+/** A connection with the callback API, which the promise API wraps. */
 export interface MysqlClient extends PooledClient {
   query(options: object, done: (error: Error | null, reply: MysqlReply) => void): unknown;
-  /** Like `query`, but with a cached prepared statement. */
   execute(options: object, done: (error: Error | null, reply: MysqlReply) => void): unknown;
   destroy(): void;
   readonly threadId?: number | null | undefined;
 }
 
-/** A pool with the callback API. */
 export interface CallbackPool extends PoolEvents {
   on(event: 'connection' | 'acquire' | 'release', listener: (connection: MysqlClient) => void): unknown;
   getConnection(done: (error: Error | null, connection: MysqlClient) => void): void;
@@ -33,7 +30,7 @@ export interface CallbackPool extends PoolEvents {
 }
 
 export interface MysqlSource extends ConnectHooks {
-  /** The options of the store's pool. With a `template`, they override the template's. */
+  /** Overrides the options of the `template`, if any. */
   readonly config: PoolLimits;
   readonly template: CallbackPool | undefined;
 }
@@ -58,9 +55,8 @@ const installed = optionalPackage(
 // execute() distinguishes mysql2 from the older mysql package.
 const METHODS = ['getConnection', 'query', 'end', 'execute'] as const;
 
-/** Describes why `value` is not a mysql2 pool, or returns `undefined`. */
 export function poolProblem(value: unknown): string | undefined {
-  // A string is not shown, because it may be a URL with a password.
+  // A string may be a URL with a password.
   if (typeof value !== 'object' || value === null) return showKind(value);
   if (hasMethod(value, 'beginTransaction')) return 'a single connection';
   const absent = METHODS.find((method) => !hasMethod(value, method));
@@ -70,7 +66,6 @@ export function poolProblem(value: unknown): string | undefined {
   return `a wrapper whose settings cannot be read (pass the pool inside it, or connection; tested with ${TESTED_VERSIONS})`;
 }
 
-/** Returns the callback pool inside a promise pool, or `pool` itself. */
 export function callbackPool(pool: MysqlPool): CallbackPool {
   const { pool: below } = pool as { pool?: unknown };
   return (poolProblem(below) === undefined ? below : pool) as CallbackPool;
@@ -78,7 +73,6 @@ export function callbackPool(pool: MysqlPool): CallbackPool {
 
 const SSL_ADVICE = 'For TLS, set ssl to an object. In a URL, write ?ssl-mode=VERIFY_IDENTITY.';
 
-/** Creates a mysql2 pool, which connects on first use. */
 export async function ownPool(config: object, library: OptionalPackage = installed): Promise<CallbackPool> {
   const advice = ['the store connects with mysql2. Install mysql2', OR_PASS_POOL, '.'];
   const { createPool } = await loadPackage<Mysql2>('mysqlStore', library, advice);

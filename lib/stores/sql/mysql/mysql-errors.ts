@@ -1,10 +1,10 @@
 import { detailOf, isLockError, LockStoreError, type LockError, type Remedy } from '../../../core/errors/index.js';
 import { NotPrimaryError } from '../pool/pooled-connection.js';
 
-/** Deadlock, lock wait timeout and snapshot conflict. The statement was rolled back, and can be retried. */
+/** Deadlock, lock wait timeout and snapshot conflict. */
 const CONFLICTS = new Set([1213, 1205, 1020]);
 
-/** A value out of range, and the refusal of a trigger or a constraint. The statement was rolled back. */
+/** A value out of range, or the refusal of a trigger or a constraint. */
 const ROW_ERRORS = new Set([1048, 1264, 1292, 1441, 1644, 3819, 4025]);
 
 // A retry cannot succeed until the configuration or the privileges change.
@@ -19,9 +19,7 @@ const PERMANENT_CODES = new Set([
   'PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED',
 ]);
 
-/**
- * Whether the server or the session is read-only, as during a failover. Error 1290 also reports other server options.
- */
+/** Error 1290 also reports other server options. */
 export function isReadOnly(error: unknown): boolean {
   const number = errorNumber(error);
   if (number === 1792 || number === 1836 || isRefusedByGuard(error)) return true;
@@ -33,22 +31,17 @@ function isRefusedByGuard(error: unknown): boolean {
   return errorNumber(error) === 1690 && (error as Error).message.includes('read_only');
 }
 
-/**
- * Returns the server's error number, or 0. See
- * https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html
- */
+/** https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html */
 export function errorNumber(error: unknown): number {
   const { errno } = Object(error) as { errno?: unknown };
   // Node's system errors have negative numbers.
   return typeof errno === 'number' && errno > 0 ? errno : 0;
 }
 
-/** Whether mysql2 has given up the connection. */
 export function isSocketError(error: unknown): boolean {
   return (Object(error) as { fatal?: unknown }).fatal === true;
 }
 
-/** Whether the store, mysql2 (`connectTimeout`) or the socket has given up waiting for the server. */
 export function isTimeout(error: unknown): boolean {
   return error instanceof LockStoreError || (Object(error) as { code?: unknown }).code === 'ETIMEDOUT';
 }
@@ -57,12 +50,12 @@ export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
 }
 
-/** Whether `NOWAIT` has met a locked row. MariaDB reports that as a lock wait timeout. */
+/** MariaDB reports the failure of `NOWAIT` as a lock wait timeout. */
 export function isLockedRow(error: unknown): boolean {
   return [3572, 1205].includes(errorNumber(error));
 }
 
-/** Whether the result of {@link toLockError} may concern only one row of its statement. */
+/** Takes the result of {@link toLockError}. */
 export function isRowError(error: unknown): boolean {
   return ROW_ERRORS.has(errorNumber((Object(error) as { cause?: unknown }).cause));
 }
@@ -72,7 +65,6 @@ export function isNotPrepared(error: unknown): boolean {
   return [1461, 1295, 1243].includes(errorNumber(error));
 }
 
-/** Converts a mysql2 error to a `LockError` that says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const number = errorNumber(error);
@@ -85,7 +77,7 @@ export function toLockError(error: unknown, address: string): LockError {
   });
 }
 
-/** Returns a copy that is safe to log. mysql2's error contains the statement with its values. */
+/** mysql2's error contains the statement with its values, which must not be logged. */
 function clean(error: unknown): Error {
   const copy: Error & { code?: unknown; errno?: unknown } = new Error(textOf(error));
   const { code, errno } = Object(error) as { code?: unknown; errno?: unknown };
@@ -110,7 +102,7 @@ function hintOf(error: unknown): string {
   return '';
 }
 
-/** Returns the remedy for a session variable. On the server or a shared pool, it would affect the application too. */
+/** Setting the variable on the server or a shared pool would affect the application too. */
 export function setOnOwnPool(assignment: string, end = ''): Remedy {
   const text = `Give the store a pool that nothing else uses, for the same database, with pool.on('connection', (c) => c.query("SET ${assignment}"))${end}`;
   return { kind: 'client', text };

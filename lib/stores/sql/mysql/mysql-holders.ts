@@ -19,11 +19,10 @@ import type { HolderUpdate, Joiner } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type SqlResult } from '../statement.js';
 import { LABEL, placeholderRow, upsert } from './mysql-upsert.js';
 
-/** How many owners an update can report on one by one, each in a bit of an insert id that mysql2 reads as a number. */
+/** An update reports each owner in one bit of an insert id, which mysql2 reads as a number. */
 const MAX_REPORTED = 50;
-/** The server searches the owners of an update for each holder. */
+/** Limits the cost of searching the owners once for each holder. */
 const MAX_UPDATES = 500;
-/** How long a key is expected to have other holders, after a statement for a sole holder has failed. */
 const CROWDED_FOR_MS = 5_000;
 const MAX_CROWDED_KEYS = 10_000;
 /** The insert id of a join whose list would be too long. No token is that small. */
@@ -39,7 +38,7 @@ const withLongLists = (verb: string): string =>
 const NOW_MS = `(${CLOCK} DIV 1000)`;
 const timeOf = (ms: string): string => `${EPOCH} + INTERVAL ${ms} * 1000 MICROSECOND`;
 
-// The fields of an entry, as `liveHolders()` reads them. An exclusive lock is one entry that is not understood.
+// These mirror `liveHolders()`. An exclusive lock is one unknown entry.
 const LIST = `IF(holders LIKE '[_%]' AND JSON_VALID(holders), ${text('holders')}, '[0]')`;
 // Before 10.6.9, MariaDB yields NULL for an array.
 const ENTRY = text(`COALESCE(listed.entry, JSON_EXTRACT(${LIST}, CONCAT('$[', listed.place - 1, ']')))`);
@@ -53,21 +52,20 @@ const UNEXPIRED_ENTRIES = `
   FROM JSON_TABLE(${LIST}, '$[*]' COLUMNS (place FOR ORDINALITY, entry JSON PATH '$')) AS listed
   WHERE IF(${KNOWN}, ${field(3)} > ${NOW_MS}, TRUE)`;
 const LIVE_ENTRIES = `${UNEXPIRED_ENTRIES} AND expires_at > ${NOW}`;
-/** Returns the value of `@owners`. An owner token has 32 characters. */
+/** The value of `@owners`: 35 characters for each. */
 const ownersOf = (owners: readonly HolderUpdate[]): string => owners.map(({ owner }) => `["${owner}"`).join('');
-/** Returns the start of an entry, up to the times that the server adds. */
+/** The start of an entry, up to the times that the server adds. */
 const headOf = ({ owner, limit }: Joiner): string => `["${owner}",${limit},`;
 const listOf = (entry: string): string => `GROUP_CONCAT(${entry} ORDER BY listed.place SEPARATOR ',')`;
 
 /**
- * Edits the holders of a key on MySQL and MariaDB. No assignment depends on an earlier one of its row, so the
- * statements mean the same in MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
+ * Edits the holders of a key. No assignment depends on an earlier one of its row, so the statements also work in
+ * MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
  *
- * A statement that reads the list costs the server several times as much as one that does not. Most keys have one
- * holder at a time, so a plain insert or delete is tried first, unless one has recently failed for the key.
+ * Reading the list makes a statement several times as expensive. Most keys have one holder, so a plain insert or delete
+ * is tried first, unless one has recently failed for the key.
  */
 export class MysqlHolders implements HolderDialect {
-  /** The time until which the plain statements are skipped, by the id of a key. */
   readonly #crowdedUntil = new ForgetfulMap<string, number>(MAX_CROWDED_KEYS);
 
   constructor(private readonly names: LockTables) {}
@@ -84,7 +82,6 @@ export class MysqlHolders implements HolderDialect {
     return released ? [released] : this.#updateInChunks(run, id, updates, MAX_UPDATES);
   }
 
-  /** Returns `undefined` if the attempt has failed, or is not worth its round trip. */
   async #asSoleHolder<H, R>(
     id: Buffer,
     holders: readonly H[],
@@ -97,7 +94,6 @@ export class MysqlHolders implements HolderDialect {
     return result;
   }
 
-  /** Takes a key that has no holder, as an exclusive acquisition does. */
   async #insertRow(run: RunSql, row: HashedJoin, joiner: Joiner): Promise<bigint | undefined> {
     const until = `(${NOW_MS} + @ttl)`;
     const list = `CONCAT('[', ${text('@head')}, ${NOW_MS}, ',', ${until}, ',', ${text('@labelJson')}, ']]')`;
@@ -111,7 +107,6 @@ export class MysqlHolders implements HolderDialect {
     return insertId === 0n ? undefined : insertId;
   }
 
-  /** Frees a key whose only entry is that of `owner`, and returns the owner if it was. */
   async #deleteRow(run: RunSql, id: Buffer, owner: string): Promise<string | undefined> {
     const { changes } = await send(
       run,
@@ -140,7 +135,7 @@ export class MysqlHolders implements HolderDialect {
       entries: JSON.stringify(joiners.map((joiner) => [headOf(joiner), Math.ceil(joiner.ttl), joiner.label])),
     };
     const others = `${LIVE_ENTRIES} AND ${PLACE} = 0`;
-    // A limit of 0 is unlimited, and as a minimum it keeps readers and permits apart.
+    // 0 is unlimited, and as a minimum it keeps readers and permits apart.
     const fits = `(SELECT COUNT(*) = 0 OR MAX(${LIMIT}) + @smallest = 0
       OR COUNT(*) + @count <= LEAST(MIN(${LIMIT}), @smallest) ${others})`;
     const isTooLong = `expires_at > ${NOW} AND COALESCE(LENGTH(holders), 0) + @size > ${MAX_BYTES}`;
@@ -178,7 +173,7 @@ export class MysqlHolders implements HolderDialect {
     return insertId === 0n ? undefined : insertId;
   }
 
-  /** A large batch is tried as a whole, which succeeds only if all its owners are holders, and otherwise in parts. */
+  /** A large chunk succeeds only if all its owners are holders, and is otherwise retried in parts. */
   async #updateInChunks(run: RunSql, id: Buffer, updates: readonly HolderUpdate[], size: number): Promise<string[]> {
     const holders: string[] = [];
     for (const chunk of chunksOf(updates, size)) {
@@ -216,7 +211,7 @@ export class MysqlHolders implements HolderDialect {
     );
     if (changes === 0) return [];
     const found = updates.filter((_, index) => isLarge || (insertId >> BigInt(index + 1)) % 2n === 1n);
-    // The key is free by now. This only spares the sweep.
+    // The key is already free. This only saves the sweep some work.
     if (insertId % 2n === 0n && found.every(({ ttl }) => ttl === undefined))
       await send(run, `DELETE FROM ${lock} WHERE id = @id AND owner = @version AND expires_at <= ${NOW}`, row).catch(
         () => undefined,

@@ -36,7 +36,6 @@ export class MysqlLocks implements LockDialect {
   readonly batches: MysqlBatches;
   readonly holders: MysqlHolders;
 
-  /** @param prepared receives the statements that connections should prepare */
   constructor(
     private readonly names: LockTables,
     prepared: Set<string>,
@@ -65,7 +64,6 @@ export class MysqlLocks implements LockDialect {
     if (rows.length > 0) await run(`DELETE FROM ${row}`, [id, owner]);
   }
 
-  /** Renews in one batch per ttl. */
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
     for (const [ttl, group] of Map.groupBy(leases, ({ ttl }) => ttl)) {
@@ -85,14 +83,13 @@ export class MysqlLocks implements LockDialect {
     return changes > 0;
   }
 
-  /** Renews without waiting for any row. A lease that is neither renewed nor skipped is lost. */
+  /** A lease that is neither renewed nor skipped is lost. */
   async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
     const table = this.names.lock;
-    // Each owner has one key, so the two lists cannot match a pair that is not in `leases`.
+    // Each owner has one key, so no other pair can match.
     const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
     const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
-    // The insert id carries the new expiry, by which the rows that were renewed can be told from those that were
-    // skipped.
+    // The insert id carries the new expiry, which tells renewed rows from skipped ones.
     const { changes, insertId: expiry } = await run(
       `${WITHOUT_SAFE_UPDATES} UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
         // Without a limit, MySQL merges the subquery into the update, which waits for locked rows.
@@ -114,7 +111,6 @@ export class MysqlLocks implements LockDialect {
   }
 }
 
-/** Builds the {@link LockStatements} in SQL that both MySQL and MariaDB accept. */
 function lockStatements(tables: LockTables): LockStatements {
   const { lock, waiter, queued } = tables;
   const ownTicket = `(SELECT own.ticket FROM ${waiter} AS own WHERE own.owner = @owner)`;
@@ -123,7 +119,7 @@ function lockStatements(tables: LockTables): LockStatements {
     SELECT 1 FROM ${waiter} AS queued WHERE queued.id = @id AND queued.expires_at > ${NOW} AND ${blocks}
   )`;
   const aheadOfOwn = `queued.ticket < COALESCE(${ownTicket}, 18446744073709551615)`;
-  /** Selects the live holders of the keys that match `condition`. One that has just joined still has its ticket. */
+  /** A holder that has just joined still has its ticket, but is no waiter. */
   const inspection = (condition: string): string => `
       SELECT ${bytes('held.lock_key')} AS \`key\`, ${HOLDER}, held.fence, ${milliseconds('held.acquired_at', NOW)} AS age,
         ${milliseconds(NOW, 'held.expires_at')} AS remaining, ${CLOCK} DIV 1000 AS now, (
@@ -213,11 +209,7 @@ function lockStatements(tables: LockTables): LockStatements {
   };
 }
 
-/**
- * Builds the statement that inserts the row, or takes over an expired one, if `inTurn` is true. The insert id is the
- * fencing token, or 0 if refused. An owner that already holds the live row gets its token again, regardless of the
- * queue.
- */
+/** The insert id is the fencing token, or 0 if refused. The current holder gets its own token again. */
 function acquire({ lock }: LockTables, inTurn: string): Statement {
   const rows = [placeholderRow(`IF(${ON_PRIMARY}, @id, NULL)`), leaseRow(`IF(${inTurn}, @owner, '')`)];
   return sql(upsert(lock, rows, '@owner'));

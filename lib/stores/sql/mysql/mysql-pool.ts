@@ -10,12 +10,11 @@ import { errorNumber, isReadOnly, isTimeout } from './mysql-errors.js';
 import type { MysqlSettings } from './mysql-options.js';
 import { idleCountOf, optionsOf, poolLike, socketOf } from './mysql2-internals.js';
 
-/** Identifies one run of a server. The high bits of `UUID_SHORT()` are its id and the time at which it started. */
+/** Changes with each restart: the high bits of `UUID_SHORT()` are the server's id and start time. */
 const SERVER_RUN = `CONCAT(@@hostname, ':', @@port, ':', UUID_SHORT() >> 24)`;
 const NO_SUCH_THREAD = 1094;
 const CLOSE_TIMEOUT_MS = 1_000;
 
-/** Checks connections out of the store's mysql2 pool. */
 export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, MysqlConnection> {
   /** The statements worth preparing: those that run for every lock, and have a fixed number of parameters. */
   readonly prepared = new Set<string>();
@@ -30,7 +29,7 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
     super('mysql', settings);
   }
 
-  /** The database in the pool's configuration, if any. Available once the pool has been created. */
+  /** Available once the pool has been created. */
   get database(): string | undefined {
     const { database } = (this.pool && optionsOf(this.pool)) ?? {};
     return typeof database === 'string' && database !== '' ? database : undefined;
@@ -58,7 +57,7 @@ export class MysqlClientPool extends ClientPool<CallbackPool, MysqlClient, Mysql
   }
 }
 
-/** Each connection has its own timer: the pool hands out the newest, so regular calls leave the others idle. */
+/** Each connection has its own timer, because the pool reuses the newest and leaves the others idle. */
 function closeWhenIdle(pool: CallbackPool): void {
   const timers = new WeakMap<MysqlClient, Timer>();
   pool.on('acquire', (client) => timers.get(client)?.cancel());
@@ -74,7 +73,6 @@ async function identifySession(run: RunSql, { threadId }: MysqlClient): Promise<
   return id === threadId ? { id, epoch: readText(rows[0]?.['epoch'], 'epoch') } : undefined;
 }
 
-/** Terminates sessions, and returns those that still existed. */
 async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): Promise<SessionId[]> {
   const { rows } = await run(`SELECT ${SERVER_RUN} AS epoch`, []);
   const current = readText(rows[0]?.['epoch'], 'epoch');
@@ -86,7 +84,7 @@ async function terminateSessions(run: RunSql, sessions: readonly SessionId[]): P
   return found;
 }
 
-/** Returns whether the connection still existed, in which case its statement may still be running. */
+/** Returns whether the connection still existed. */
 async function terminateConnection(run: RunSql, connection: number): Promise<boolean> {
   try {
     await run(`KILL CONNECTION ${connection}`, []);

@@ -11,16 +11,14 @@ import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 export type MysqlRecordsOptions = Omit<MysqlStoreOptions, 'pollInterval'>;
 
 const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
-/** What an acquisition has found, as its insert id. An insert of a new row leaves that at 0. */
+/** The insert id of an acquisition. Inserting a new row leaves it at 0. */
 const FOUND = { free: 0n, live: 1n, expiredLease: 2n };
 const sql = (source: string) => statement('question', source);
 
 /**
- * Creates a store for idempotency records in a MySQL or MariaDB table.
+ * Creates a store for idempotency records in a MySQL or MariaDB table, by default `idempotency_record`.
  *
- * @param options those of `mysqlStore()` that concern the connection and the table; `table` defaults to
- *   `'idempotency_record'`
- * @throws LockOptionsError when an option is missing, unknown or out of range
+ * @throws LockOptionsError when an option is invalid
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
   return duplicable(() => createRecords(options));

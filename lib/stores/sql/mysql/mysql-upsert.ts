@@ -1,4 +1,3 @@
-// The parts of the statement that acquires keys. Their named parameters are those of `LockStatements`.
 import { EPOCH, later, NOW, text, TOKEN_ROWS } from '../../../sql-access/mysql-fragments.js';
 
 export const LABEL = `LEFT(${text('@label')}, 255)`;
@@ -6,25 +5,20 @@ export const LABEL = `LEFT(${text('@label')}, 255)`;
 export const placeholderRow = (id: string): string =>
   `(${id}, ${TOKEN_ROWS.floor}, ${text('@key')}, '', NULL, '', ${NOW}, ${EPOCH})`;
 
-/** @param owner an SQL expression for the owner, or for `''` if it may not take a free key */
+/** @param owner an SQL expression, which yields `''` if the owner may not take a free key */
 export const leaseRow = (owner: string): string =>
   `(@id, ${TOKEN_ROWS.next}, '', ${LABEL}, NULL, ${owner}, ${NOW}, ${later('@ttl')})`;
 
 /**
  * Builds the statement that inserts the rows of keys, takes over expired ones, or extends those of the same owners.
  *
- * It writes two rows for each key. The first is an expired placeholder: it locks the key's row, and raises the counter
- * to the clock (see {@link TOKEN_ROWS}). The second is the lease. So the token is issued while the key is locked, and
- * an acquisition of one key that waits for its row holds nothing that other keys need. If the key is free but has
- * waiters, the placeholder stays until the next acquisition or sweep. It expired in 1970, so a clock that steps back
- * cannot turn it into a lease.
+ * Each key gets two rows. A placeholder locks the key's row and raises the counter (see {@link TOKEN_ROWS}), and the
+ * lease follows. So the token is issued while the key is locked, and a waiting acquisition holds nothing that other
+ * keys need. A placeholder may stay behind, so it expires in 1970: a clock that steps back cannot revive it.
  *
- * Assignments run from left to right and see earlier assignments, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. The
- * condition has the same value either way, because `expires_at` is assigned last.
+ * `expires_at` is assigned last, so the condition has the same value in MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
  *
- * @param rows all placeholders, and then all leases: the server reserves the tokens of the whole statement at its first
- *   lease
- * @param owner an SQL expression for the owner that requests the row
+ * @param rows all placeholders, and then all leases, because the server reserves every token at the first lease
  */
 export function upsert(table: string, rows: readonly string[], owner: string): string {
   const expired = `expires_at <= ${NOW}`;

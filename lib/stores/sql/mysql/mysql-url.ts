@@ -17,7 +17,7 @@ const VOCABULARY: Vocabulary = {
     ...['gracefulEnd', 'debug', 'trace', 'disableEval', 'noBackslashEscapes'],
   ],
   harmless: [
-    // Of mysql2. The store sets these for its pool or for each statement, or does not depend on them.
+    // mysql2's options that the store overrides, or does not depend on.
     ...['waitforconnections', 'multiplestatements', 'namedplaceholders', 'nesttables', 'rowsasarray', 'typecast'],
     ...['supportbignumbers', '(bignumber|date|json)strings', 'decimalnumbers', 'stringifyobjects'],
     // Of JDBC and Go.
@@ -32,16 +32,11 @@ const VOCABULARY: Vocabulary = {
 /** How Prisma, mysql2 and SQLAlchemy name a Unix socket. */
 const SOCKET_KEYS = ['socket', 'socketpath', 'unixsocket'];
 
-/** Whether a URL names a Unix socket, so that it needs no host. */
 export function hasSocket({ searchParams }: URL): boolean {
   return [...searchParams.keys()].some((name) => SOCKET_KEYS.includes(plainWord(name)));
 }
 
-/**
- * Returns the options with which mysql2 does what a URL says.
- *
- * @param ssl the option `ssl` beside the URL
- */
+/** Translates a URL, and the option `ssl` beside it, to mysql2's options. */
 export function mysqlUrlOptions(url: string, ssl: unknown, refuse: Refuse): DriverConfig {
   const { base, parameters: all } = splitUrl(url, refuse);
   // mysql2's own form: an object in JSON, or the name of a profile.
@@ -65,7 +60,6 @@ function withSocketPath(parameter: UrlParameter): UrlParameter {
   return { ...parameter, name: 'socketPath', text: `socketPath=${encodeURIComponent(path)}` };
 }
 
-/** Returns the mode that mysql2's own form of `ssl` asks for. */
 function modeOf(ssl: unknown): string {
   const { rejectUnauthorized, verifyIdentity } = Object(ssl) as DriverConfig;
   if (verifyIdentity && rejectUnauthorized !== false) return 'verify-full';

@@ -1,4 +1,4 @@
-// The members of mysql2 that it does not document. PRIVATE-APIS.md says what happens without each.
+// The undocumented members of mysql2. See PRIVATE-APIS.md.
 import { driverClass } from '../pool/pool-template.js';
 
 export const TESTED_VERSIONS = 'mysql2 3.27';
@@ -11,18 +11,17 @@ interface PoolConfig {
   readonly maxIdle?: number;
 }
 
-/** The options in which the store's pool differs from the application's. */
 export interface PoolLimits {
   readonly connectionLimit: number;
   readonly connectTimeout: number;
 }
 
-/** Returns the connection options of a pool with the callback API, or `undefined` if they cannot be read. */
+/** Takes a pool with the callback API. */
 export function optionsOf(pool: object): Options | undefined {
   return (pool as { config?: Partial<PoolConfig> }).config?.connectionConfig;
 }
 
-/** Returns the number of idle connections. It cannot be tracked, because the pool emits no event when it closes one. */
+/** The count cannot be tracked, because the pool emits no event when it closes a connection. */
 export function idleCountOf(pool: object): number {
   return (pool as { _freeConnections?: { readonly length: number } })._freeConnections?.length ?? 0;
 }
@@ -31,9 +30,6 @@ export function socketOf(client: object): { destroy?(): unknown } | undefined {
   return (client as { stream?: { destroy?(): unknown } }).stream;
 }
 
-/**
- * Creates a pool with the class and the settings of the application's pool, whose {@link optionsOf} must be readable.
- */
 export function poolLike(template: object, { connectionLimit, connectTimeout }: PoolLimits): unknown {
   const { config } = template as { config: PoolConfig };
   const { maxIdle = config.connectionLimit } = config;

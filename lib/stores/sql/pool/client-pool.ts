@@ -18,25 +18,22 @@ import {
 import type { RunSql } from '../statement.js';
 import { Reaper } from './reaper.js';
 
-/** How long an idle connection has to reply when it is verified. A false alarm costs only a new connection. */
+/** The timeout for checking an idle connection. A false alarm costs only a new connection. */
 const VERIFY_TIMEOUT_MS = 2_000;
 
 /**
- * How long a new connection waits to be identified once the pool has abandoned `poolSize` in a row at that step. Their
- * logins have succeeded, so a pooler is probably queueing their statements, and counts them until it has served them.
+ * The longer timeout after `poolSize` connections in a row have logged in but timed out on their first statement. A
+ * pooler is then probably queueing them, and abandoned ones still count against its limit.
  */
 const QUEUED_IDENTIFY_TIMEOUT_MS = 30_000;
 
-/** The idle time before a TCP keep-alive. The system's default is two hours; a NAT gateway may wait only 4 minutes. */
+/** The system's default is two hours, but a NAT gateway may forget a connection after 4 minutes. */
 const KEEP_ALIVE_DELAY_MS = 10_000;
 
-/**
- * The idle time after which a pool closes its connections. A NAT gateway may forget one after 4 minutes, and a proxy in
- * between does not forward TCP keep-alives.
- */
+/** Idle connections are also closed, because a proxy does not forward TCP keep-alives to a NAT gateway. */
 export const MAX_IDLE_MS = 120_000;
 
-/** Returns a driver's timeout for connecting, which ends after the store's. Without one, pg would wait forever. */
+/** Ends after the store's own timeout. Without one, pg would wait forever. */
 export function driverTimeout(connectTimeout: number): number {
   return Math.min(connectTimeout + 100, MAX_TIMEOUT_MS);
 }
@@ -45,17 +42,13 @@ export function driverTimeout(connectTimeout: number): number {
 const DEFAULT_TURN: Turn = { priority: 'release' };
 
 export interface PoolSettings {
-  /** Host, port and database, for messages: never a user name or password. */
+  /** Host, port and database, for messages: never credentials. */
   readonly address: string;
-  /** The size of the driver's pool. */
   readonly poolSize: number;
-  /** The timeout for obtaining a connection, in ms. */
   readonly connectTimeout: number;
-  /** The timeout of one statement, in ms. */
   readonly commandTimeout: number;
 }
 
-/** A request to the driver's pool. */
 interface Checkout {
   readonly deadline: Deadline;
   readonly reject: (error: unknown) => void;
@@ -64,11 +57,9 @@ interface Checkout {
 /**
  * Manages the store's own connection pool, which is created on first use.
  *
- * However its statements fail, the server has at most `poolSize + 1` of its sessions. Each connection takes one of
- * `poolSize` slots. If it is closed while a statement runs, its slot stays taken until the {@link Reaper} has
- * terminated the session, over the one further connection.
- *
- * Callers wait for an idle connection. The pool opens new ones in the background, when {@link ConnectAttempts} allows.
+ * The server never has more than `poolSize + 1` of its sessions. A connection that is closed during a statement keeps
+ * its slot until the {@link Reaper} has terminated the session, over the one extra connection. New connections are
+ * opened in the background, when {@link ConnectAttempts} allows.
  */
 export abstract class ClientPool<
   Pool = unknown,
@@ -78,7 +69,6 @@ export abstract class ClientPool<
   readonly address: string;
   protected pool: Pool | undefined;
   readonly #limits: PoolSettings;
-  /** The product and its address, for messages. */
   readonly #server: string;
   readonly #slots: ConnectionSlots;
   readonly #reaper = new Reaper({
@@ -86,23 +76,22 @@ export abstract class ClientPool<
     onUnreachable: () => this.#closed && this.#reaper.stop(),
   });
   readonly #attempts = new ConnectAttempts(() => this.#grow());
-  /** The number of consecutive new connections that have timed out after their login. */
+  /** Consecutive new connections that have timed out after their login. */
   #abandoned = 0;
-  /** The new clients that are on their way to a waiting caller. */
+  /** New clients that have not yet served their first caller. */
   readonly #untried = new WeakSet<Client>();
-  /** The connections that are checked out, and have not failed. */
+  /** Checked-out connections that have not failed. */
   readonly #lent = new Set<Connection>();
-  /** The discarded connections whose sessions may still exist. */
   readonly #terminations = new Set<Promise<void>>();
-  /** The connections that are checked out, or whose sessions are being terminated. */
+  /** Counts connections until they are released, or their sessions have ended. */
   readonly #inUse = new WaitGroup();
   /** Tracked here because a closing pool may never call back. */
   readonly #checkouts = new Set<Checkout>();
-  /** The sessions of the clients that have been prepared; `undefined` for those that cannot be terminated. */
+  /** The prepared clients; `undefined` for a session that cannot be terminated. */
   readonly #sessions = new WeakMap<Client, SessionId | undefined>();
-  /** The connect listeners of the application, as they run for each new client. */
+  /** The results of the application's connect listeners. */
   readonly #listeners = new WeakMap<Client, Promise<unknown>>();
-  /** The open sockets, including those that the driver has ended and the server has not. */
+  /** Includes sockets that only the driver has closed. */
   readonly #sockets = new Set<Socket>();
   #creating: Promise<Pool> | undefined;
   #closed = false;
@@ -124,27 +113,24 @@ export abstract class ClientPool<
 
   protected abstract create(): Promise<Pool>;
   protected abstract end(pool: Pool): Promise<void>;
-  /** Checks out a client. `done` may be called more than once. */
+  /** `done` may be called more than once. */
   protected abstract checkOut(pool: Pool, done: (error: unknown, client?: Client) => void): void;
-  /** Wraps a client. Called in the same tick as the checkout. */
+  /** Called in the same tick as the checkout. */
   protected abstract open(client: Client, lender: Lender): Connection;
-  /** Returns the socket of a client, if the driver exposes it. */
   protected abstract socketOf(client: Client): unknown;
-  /** The number of connections that the pool would hand out at once. */
   protected abstract idleCount(pool: Pool): number;
-  /** Whether an error of the driver says that the server, or the session, is read-only. */
   protected abstract isReadOnlyError(error: unknown): boolean;
-  /** Whether an error is a timeout: the store's own, which is a `LockStoreError`, the driver's, or the socket's. */
+  /** Covers the timeouts of the store, the driver and the socket. */
   protected abstract isTimeout(error: unknown): boolean;
   /**
-   * Asks the server for the identity of a new client's session. Returns `undefined` unless the client got the same id
-   * in its handshake: behind a pooler, the session may serve another client by the time that it would be terminated.
+   * Returns `undefined` unless the session has the id from the client's handshake. Behind a pooler, it may serve
+   * another client by the time that it would be terminated.
    */
   protected abstract identify(run: RunSql, client: Client): Promise<SessionId | undefined>;
   /** Terminates sessions, and returns those that still exist. */
   protected abstract terminate(run: RunSql, sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
 
-  /** Checks out a connection. Rejects after `timeout` ms, not counting the time in a queue that moves. */
+  /** Rejects after `timeout` ms, not counting the time in a queue that moves. */
   async connect(timeout: number, turn = DEFAULT_TURN): Promise<Connection> {
     if (this.pool === undefined) await this.#ensurePool();
     if (turn.priority === 'renewal') this.#attempts.skipPause();
@@ -164,28 +150,21 @@ export abstract class ClientPool<
     }
   }
 
-  /**
-   * Resolves when no statement that has failed so far can still be executed, because its session has ended. Rejects if
-   * that takes longer than the command timeout.
-   */
+  /** Resolves when no failed statement can still be executed, because its session has ended. */
   async terminated(): Promise<void> {
     if (this.#terminations.size === 0) return;
     await within(Promise.all(this.#terminations), this.#limits.commandTimeout, 'the termination of a session');
   }
 
-  /**
-   * Whether a read-only server has refused the statement. It had no effect, and the next connection may lead to a new
-   * primary.
-   */
+  /** Whether a read-only server has refused the statement. The next connection may reach a new primary. */
   isReadOnly(error: unknown): boolean {
     return error instanceof NotPrimaryError || this.isReadOnlyError(error);
   }
 
-  /** Closes the store's connections. The application's pool stays open. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#slots.rejectWaiters(this.#closedError(), 'termination');
-    // The reaper may need a connection that is being prepared. Nobody else does.
+    // Only the reaper may still need a connection that is being prepared.
     if (this.#terminations.size === 0) this.#destroyUnidentified();
     // A statement in flight may yet time out, and its session would outlive the process.
     await within(this.#inUse.idle(), 2 * this.#limits.commandTimeout, 'closing').catch(() => undefined);
@@ -199,10 +178,7 @@ export abstract class ClientPool<
     for (const socket of this.#sockets) socket.unref();
   }
 
-  /**
-   * Registers a new client of the store's pool, and runs the listeners that the application's pool has for `event` on
-   * it.
-   */
+  /** Registers a new client, and runs the application's connect listeners on it. */
   protected initialize(client: Client, hooks: ConnectHooks, event: string): void {
     const socket = this.socketOf(client);
     if (socket instanceof Socket) {
@@ -242,7 +218,6 @@ export abstract class ClientPool<
     return this.#creating;
   }
 
-  /** Returns the lender of a connection that has a slot. */
   #lender(priority: Priority): Lender {
     return {
       onFailure: () => this.#verifyIdle(),
@@ -260,19 +235,18 @@ export abstract class ClientPool<
     };
   }
 
-  /** Starts an attempt to connect if callers wait for a connection, and the state of the server allows it. */
   #grow(): void {
     if (!this.#attempts.mayStart) return;
     const priority = this.#slots.takeForNewConnection(this.#attempts.inFlight);
     if (priority !== undefined) void inBackground(() => this.#addConnection(priority));
   }
 
-  /** Opens and prepares a connection, and releases it to the most urgent caller. Never rejects. */
+  /** Opens a connection for the most urgent caller. Never rejects. */
   async #addConnection(priority: Priority): Promise<void> {
     const { connectTimeout, commandTimeout, poolSize } = this.#limits;
     const end = performance.now() + connectTimeout;
     let connection: Connection | undefined;
-    // A login must not extend the timeout of the waiting callers, because the server may still block their statements.
+    // A login must not extend the callers' timeout, because the server may still block their statements.
     const onReleased = (): void => this.#slots.free(priority, false, connection !== undefined);
     const queuedTimeout = this.#abandoned < poolSize ? 0 : QUEUED_IDENTIFY_TIMEOUT_MS;
     this.#attempts.onStart();
@@ -297,18 +271,17 @@ export abstract class ClientPool<
   }
 
   /**
-   * Passes the failure of a new connection to the callers that wait, unless a connection in use may yet serve them, as
-   * when the server has reached its limit of connections.
+   * Fails the waiting callers unless a busy connection may yet serve them, as at the server's connection limit.
    *
-   * After a timeout, renewals wait for the next attempt. The server may have recovered since this one began, and a
-   * renewal that fails is retried only after a sixth of its `ttl`.
+   * After a timeout, renewals wait for the next attempt. The server may have recovered, and a failed renewal is retried
+   * only after a sixth of its `ttl`.
    */
   #failWaiters(error: unknown): void {
     for (const connection of this.#lent) if (connection.isBusy) return;
     this.#slots.rejectWaiters(error, this.isTimeout(error) ? 'renewal' : undefined);
   }
 
-  /** Checks out a client. Unless that succeeds, the slot is freed when the driver has given up too. */
+  /** After a timeout, the slot stays taken until the driver has given up too. */
   #checkOut(lender: Lender, timeout: number): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const end = performance.now() + timeout;
@@ -339,8 +312,6 @@ export abstract class ClientPool<
   }
 
   /**
-   * Wraps a client, and counts it as in use until it is released, or its session has ended.
-   *
    * The first use of a new client decides whether its attempt has succeeded, because a read-only server, or a pooler
    * without a server, accepts every login.
    */
@@ -379,10 +350,7 @@ export abstract class ClientPool<
     checkout.reject(error);
   }
 
-  /**
-   * Waits for the connect listeners, which may select the schema or the role, and identifies the session. Destroys the
-   * connection and rejects if a listener fails, if no statement works, or after `timeout` ms.
-   */
+  /** Waits for the connect listeners, which may select the schema or the role, and identifies the session. */
   async #prepare(connection: Connection, timeout: number): Promise<void> {
     const { client } = connection;
     const end = performance.now() + timeout;
@@ -402,7 +370,7 @@ export abstract class ClientPool<
         if (this.isTimeout(error)) throw error;
         return;
       }
-      // Tells a proxy that only lacks this statement from a pooler that has lost its server, and fails every one.
+      // Distinguishes a proxy that rejects only this statement from a pooler that has lost its server.
       await run('SELECT 1', []).catch(() => {
         connection.destroy();
         throw error;
@@ -412,13 +380,13 @@ export abstract class ClientPool<
     connection.isIdentified = true;
   }
 
-  /** Runs without a slot. The driver's pool has room, because it no longer counts the connections of these sessions. */
+  /** Needs no slot, because the driver's pool no longer counts the connections of these sessions. */
   async #terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]> {
     const { connectTimeout, commandTimeout } = this.#limits;
     const priority = 'termination';
     const lender: Lender = {
       onFailure: () => undefined,
-      // Its replies must not extend the timeout of callers, who may be waiting for sessions that do not end.
+      // These replies must not extend the timeout of callers that wait for stuck sessions.
       onReleased: () => this.#slots.free(priority, false),
       // These statements never wait, so their session ends with its socket.
       onDiscarded: (closed) => closed,
@@ -439,10 +407,9 @@ export abstract class ClientPool<
   }
 
   /**
-   * Takes all idle connections out of the pool at once, and returns those that reply and lead to the primary.
-   *
-   * A failover or a NAT gateway breaks all connections together, and finding that out with one call each would outlast
-   * a lease. The next call need not wait for the result, because the connection that failed leaves room for a new one.
+   * Checks all idle connections at once. A failover or a NAT gateway breaks them together, and discovering that one
+   * call at a time would outlast a lease. The next call need not wait, because the failed connection leaves room for a
+   * new one.
    */
   #verifyIdle(): void {
     const { pool } = this;
@@ -455,7 +422,7 @@ export abstract class ClientPool<
   async #verifyOne(): Promise<void> {
     const lender = { ...this.#lender('call'), onFailure: () => undefined };
     const connection = await this.#checkOut(lender, VERIFY_TIMEOUT_MS);
-    // The pool may have opened a new client, on which the connect listeners still run their statements.
+    // The pool may have opened a new client, whose connect listeners are still running.
     if (!connection.isIdentified) await this.#prepare(connection, VERIFY_TIMEOUT_MS);
     try {
       await connection.verifyPrimary(VERIFY_TIMEOUT_MS);

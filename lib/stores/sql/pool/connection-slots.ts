@@ -5,25 +5,22 @@ import { keepAliveUntil } from '../../../utils/clock.js';
 import { Backlog, type Queued } from '../../../utils/fifo.js';
 
 /**
- * The order in which callers get a connection: the termination of sessions, which needs no slot and frees some;
- * renewals, whose leases would expire; releases, which free a key; statements that will probably wait for a locked row,
- * and get few connections; calls that somebody waits for; and clean-up.
+ * The order in which callers get a connection. A termination needs no slot and frees some, a late renewal loses its
+ * lease, and a release frees a key. `blocked` statements will probably wait for a locked row.
  */
 export type Priority = 'termination' | 'renewal' | 'release' | 'blocked' | 'call' | 'cleanup';
 
-/** How a caller waits for a connection. */
 export interface Turn {
   readonly priority: Priority;
-  /** Aborts when the caller has gone, which ends the wait. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Creates the error of a request that is not sent, because its caller has gone. */
+/** The error of a request that is not sent, because its caller has given up. */
 export function droppedError(): LockStoreError {
   return new LockStoreError('the request was still waiting behind earlier ones');
 }
 
-/** Calls are served in the order of arrival until one has waited this long. */
+/** Calls are served oldest first until one has waited this long, and then mostly newest first. */
 const OVERLOAD_MS = 100;
 
 interface SlotRequest extends Queued<SlotRequest> {
@@ -34,19 +31,16 @@ interface SlotRequest extends Queued<SlotRequest> {
   readonly reject: (error: unknown) => void;
 }
 
-/** The pool whose connections the slots stand for. */
 interface SlotHost {
-  /** Whether a checkout would get an open connection. */
   hasIdle(): boolean;
-  /** Called when a caller starts to wait or a slot is freed, so that the pool can open a connection if it needs one. */
+  /** Called when the pool may need to open a connection. */
   onShortage(): void;
-  /** Creates the error of a caller that got no connection within `timeout` ms. */
   timeoutError(timeout: number): Error;
 }
 
 /**
- * Counts the sessions that a store may have on the server, and gives a free slot with an idle connection to the most
- * urgent caller. It is the only place where statements queue.
+ * Limits a store's sessions, and gives a free slot with an idle connection to the most urgent caller. It is the only
+ * place where statements queue.
  */
 export class ConnectionSlots {
   /** In the order of priority. */
@@ -60,9 +54,7 @@ export class ConnectionSlots {
   };
   readonly #priorities = Object.keys(this.#queues) as Priority[];
   #free: number;
-  /**
-   * How many more slots each priority may take. Some get only a share, so that other work rarely has to wait for them.
-   */
+  /** The slots left to each priority. Some get only a share, so that they rarely delay other work. */
   readonly #allowance: Record<Priority, number>;
   #lastReplyAt = -Infinity;
 
@@ -75,12 +67,11 @@ export class ConnectionSlots {
     this.#allowance = { termination: Infinity, renewal: size, release: size, blocked, call: size, cleanup };
   }
 
-  /** The number of waiting callers, not counting those that exceed the share of their priority. */
+  /** The number of waiting callers that are within their priority's share. */
   get demand(): number {
     return this.#priorities.reduce((sum, each) => sum + Math.min(this.#queues[each].length, this.#allowance[each]), 0);
   }
 
-  /** Takes a slot if one is free. */
   tryTake(priority: Priority): boolean {
     if (priority === 'termination') return true;
     if (this.#free === 0 || this.#allowance[priority] === 0) return false;
@@ -90,10 +81,8 @@ export class ConnectionSlots {
   }
 
   /**
-   * Takes a slot as soon as a connection is idle. Rejects when the server has replied to nobody for `timeout` ms: a
-   * burst is no outage, and each call is limited by its own `wait`.
-   *
-   * @param checkOut called as the slot is taken, so that no other caller counts on the same connection
+   * Takes a slot as soon as a connection is idle. A burst is no outage, so it rejects only when the server has replied
+   * to nobody for `timeout` ms. `checkOut` runs synchronously, so that no other caller counts on the same connection.
    */
   take<T>(turn: Turn, timeout: number, checkOut: () => Promise<T>): Promise<T> {
     if (this.host.hasIdle() && this.tryTake(turn.priority)) return checkOut();
@@ -103,12 +92,7 @@ export class ConnectionSlots {
     return turn.priority === 'termination' ? served : keepAliveUntil(served);
   }
 
-  /**
-   * Takes a slot for a new connection, unless those that are being opened are enough for the waiting callers.
-   *
-   * @param opening the number of connections that are being opened
-   * @returns the priority with which the slot was taken
-   */
+  /** Returns the priority of the slot that it takes, or `undefined` if the `opening` connections meet the demand. */
   takeForNewConnection(opening: number): Priority | undefined {
     if (this.demand <= opening) return undefined;
     if (this.tryTake('release')) return 'release';
@@ -116,10 +100,8 @@ export class ConnectionSlots {
   }
 
   /**
-   * @param priority the priority with which the slot was taken
    * @param hasReplied whether the server has replied to a caller's statement in the slot
-   * @param isReturned whether a working connection was returned. That admits the next caller even if the driver reports
-   *   no idle connection, as with pg's `maxUses`
+   * @param isReturned admits the next caller even if the driver reports no idle connection, as with pg's `maxUses`
    */
   free(priority: Priority, hasReplied: boolean, isReturned = hasReplied): void {
     if (priority !== 'termination') {
@@ -132,7 +114,7 @@ export class ConnectionSlots {
       const queue = this.#queues[next];
       while (queue.head !== undefined && (isAvailable || this.host.hasIdle()) && this.tryTake(next)) {
         isAvailable = false;
-        // A batch whose callers have gone frees its slot without a reply, so the oldest are discarded in one go.
+        // Without a reply, the slot came from an abandoned batch. Serving the oldest then discards all such batches.
         const isOverloaded = next === 'call' && hasReplied && this.#lastReplyAt - queue.head.since > OVERLOAD_MS;
         leave(queue, isOverloaded ? (queue.next() as SlotRequest) : queue.head).serve();
       }
@@ -140,7 +122,6 @@ export class ConnectionSlots {
     this.host.onShortage();
   }
 
-  /** Rejects the callers that are waiting, except those with the priority `spared`. */
   rejectWaiters(error: unknown, spared?: Priority): void {
     for (const priority of this.#priorities) {
       const queue = this.#queues[priority];

@@ -3,22 +3,19 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import { readBoolean } from '../../../sql-access/results.js';
 import type { SqlResult } from '../statement.js';
 
-/** Reports that a connection leads to a replica or a demoted primary. */
 export class NotPrimaryError extends Error {
   constructor() {
     super('This server is read-only: connect to the primary');
   }
 }
 
-/** The identity of a session that serves one of the store's connections and no other client. */
+/** A server session that serves only one of the store's connections. */
 export interface SessionId {
-  /** The process id or connection id. */
   readonly id: number;
-  /** Tells the session from one with the same id after a restart or a failover. */
+  /** Distinguishes sessions with the same id across a restart or a failover. */
   readonly epoch: string;
 }
 
-/** The members that pg and mysql2 clients have in common. */
 export interface PooledClient {
   on(event: 'error' | 'end', listener: (error?: unknown) => void): unknown;
   removeListener(event: 'error' | 'end', listener: (error?: unknown) => void): unknown;
@@ -27,16 +24,13 @@ export interface PooledClient {
 
 /** The pool that a connection reports to. */
 export interface Lender {
-  /** Called when the connection broke, timed out or turned out to be read-only, which may be true of the whole pool. */
+  /** Called when the connection breaks, times out or is read-only, which may affect the whole pool. */
   onFailure(cause: unknown): void;
-  /** @param hasReplied whether the server has replied to a statement since the checkout */
   onReleased(hasReplied: boolean): void;
   /**
-   * Called instead of {@link onReleased} when the connection cannot be reused.
+   * Replaces {@link onReleased} for a connection that cannot be reused. Resolves when the session has ended.
    *
-   * @param closed resolves when the client is closed
-   * @param session the session, if it may outlive the client and can be terminated
-   * @returns a promise that resolves when the session has ended
+   * @param session set if it may outlive the client and can be terminated
    */
   onDiscarded(closed: Promise<void>, session: SessionId | undefined): Promise<void>;
 }
@@ -52,30 +46,23 @@ const ignore = (): void => undefined;
 
 /** A connection from checkout to release. It runs one statement at a time. */
 export abstract class PooledConnection<Client extends PooledClient, Reply = unknown> {
-  /** Called once when the connection has ended, unless by {@link release} or {@link destroy}. */
+  /** Called when the connection fails, but not by {@link release} or {@link destroy}. */
   onEnded: (() => void) | undefined;
   /** `undefined` if the session cannot be terminated, as behind a pooler. */
   session: SessionId | undefined;
-  /** Whether the pool has identified the session. Until then, no statement writes, so none needs to be cancelled. */
+  /** Until the session is identified, no statement writes, so none needs to be cancelled. */
   isIdentified = false;
-  /** A query whose column `read_only` says whether the server is a replica or a demoted primary. */
+  /** Selects the column `read_only`. */
   protected abstract readonly readOnlyQuery: string;
-  /** The reason why the connection can no longer be used. */
   #endReason: Error | undefined;
   #statement: PendingStatement | undefined;
   #hasReplied = false;
-  /**
-   * Whether its server is read-only. It is then not reused: after a failover, a new connection reaches the new primary.
-   */
+  /** A read-only connection is not reused, because a new one may reach the new primary. */
   #isStale = false;
   readonly #onEnd = (error?: unknown): void =>
     this.#fail((error as Error | undefined) ?? new Error('the connection was closed'));
 
-  /**
-   * Must be called in the same tick as the checkout, or an error of the client would have no listener.
-   *
-   * @param server the product and its address, for messages
-   */
+  /** Must run in the same tick as the checkout, or an error of the client would have no listener. */
   constructor(
     readonly client: Client,
     private readonly server: string,
@@ -85,45 +72,32 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     client.on('end', this.#onEnd);
   }
 
-  /** Whether the connection has failed, or was released or destroyed. */
   get isEnded(): boolean {
     return this.#endReason !== undefined;
   }
 
-  /** Whether a statement is in flight. */
   get isBusy(): boolean {
     return this.#statement !== undefined;
   }
 
-  /** Sends a statement. `done` may be called more than once. */
+  /** `done` may be called more than once. */
   protected abstract send(
     text: string,
     params: readonly unknown[],
     done: (error: unknown, reply?: Reply) => void,
   ): void;
 
-  /** Parses the driver's reply. If it throws, the statement fails with that error. */
   protected abstract read(reply: Reply, text: string): SqlResult;
 
-  /** Whether an error says that the server, or the session, is read-only. */
   protected abstract isReadOnly(error: unknown): boolean;
 
-  /**
-   * Whether the error of a statement means that the socket has failed, so that the server may still be executing it.
-   */
+  /** Whether the socket has failed, so that the server may still be executing the statement. */
   protected abstract isSocketError(error: unknown): boolean;
 
-  /**
-   * Destroys the client. Called after this connection's listeners have been removed.
-   *
-   * @param cancels whether a statement is in flight whose session cannot be terminated
-   */
+  /** @param cancels whether a statement is in flight whose session cannot be terminated */
   protected abstract discard(cancels: boolean): Promise<void>;
 
-  /**
-   * Runs one statement. Rejects if it fails. Also rejects if there is no reply within `timeout` ms, and then destroys
-   * the connection and stops the statement on the server.
-   */
+  /** After `timeout` ms, destroys the connection and stops the statement on the server. */
   query(text: string, params: readonly unknown[], timeout: number): Promise<SqlResult> {
     return new Promise((resolve, reject) => {
       if (this.#endReason !== undefined) throw this.#endReason;
@@ -138,10 +112,6 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     });
   }
 
-  /**
-   * Verifies that the server is the primary. Rejects like {@link query}, and with {@link NotPrimaryError} if it is
-   * read-only.
-   */
   async verifyPrimary(timeout: number): Promise<void> {
     const { rows } = await this.query(this.readOnlyQuery, [], timeout);
     if (!readBoolean(rows[0]?.['read_only'], 'read_only')) return;
@@ -150,7 +120,6 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     throw error;
   }
 
-  /** Returns the connection to its pool. */
   release(): void {
     if (this.#endReason !== undefined) return;
     if (this.#isStale) {
@@ -162,7 +131,6 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
     this.lender.onReleased(this.#hasReplied);
   }
 
-  /** Closes the connection at once. */
   destroy(): void {
     this.onEnded = undefined;
     this.#end(new Error('the connection was destroyed'));
@@ -210,7 +178,7 @@ export abstract class PooledConnection<Client extends PooledClient, Reply = unkn
   #end(cause: Error): void {
     if (this.#endReason !== undefined) return;
     this.#detach(cause);
-    // Later errors are ignored. Without a listener, they would crash the process.
+    // Without a listener, a later error would crash the process.
     this.client.on('error', ignore);
     const statement = this.#takeStatement();
     // An idle session ends with its socket, but one that runs a statement may not notice.

@@ -10,9 +10,8 @@ const BACKOFF = { initial: 5, max: 250 };
 const GIVE_UP_AFTER_MS = 10 * 60_000;
 
 interface ReaperHost {
-  /** Tells the server to terminate sessions, and returns those that still exist. Rejects if it cannot be reached. */
+  /** Returns the sessions that still exist. Rejects if the server is unreachable. */
   terminate(sessions: readonly SessionId[]): Promise<readonly SessionId[]>;
-  /** Called when {@link terminate} has rejected. */
   onUnreachable(): void;
 }
 

@@ -10,28 +10,21 @@ import { backendKeyOf, socketOf } from './pg-internals.js';
 import type { PostgresClient, PostgresReply, PostgresStream } from './postgres-driver.js';
 import { isReadOnly, isSocketError } from './postgres-errors.js';
 
-/** How a client reaches its server. */
 export interface Route {
-  /** Whether no pooler is in between, so that the session serves only this client. */
+  /** Whether no pooler is in between. */
   isDirect(client: PostgresClient): boolean;
-  /** Creates an unconnected stream of the kind that the client uses. */
   createStream(): PostgresStream;
 }
 
-/**
- * How long a cancelled statement has to end. Without a reply by then, the pooler has not passed it on, or the
- * connection is dead.
- */
+/** Without a reply by then, the pooler has not forwarded the cancel request, or the connection is dead. */
 const CANCEL_GRACE_MS = 500;
 const CANCEL_REQUEST_CODE = 80_877_102;
 const CANCEL_TIMEOUT_MS = 1_000;
-/** When the socket of a cancel request is destroyed, if its peer never closes it. */
 const CANCEL_LINGER_MS = 10 * 60_000;
 
-// Statement names are derived from the SQL, so that a name means the same statement on every connection.
+// Names are derived from the SQL, so that they mean the same on every connection.
 const names = new Map<string, string>();
 
-/** A connection that is checked out of a pg pool. */
 export class PostgresConnection extends PooledConnection<PostgresClient, PostgresReply> {
   protected readonly isReadOnly = isReadOnly;
   protected readonly isSocketError = isSocketError;
@@ -48,12 +41,10 @@ export class PostgresConnection extends PooledConnection<PostgresClient, Postgre
     super(client, `PostgreSQL at ${address}`, lender);
   }
 
-  /** Whether the connection is known not to lead through a pooler. */
   get isDirect(): boolean {
     return this.route.isDirect(this.client);
   }
 
-  /** Calls `notify` with the payload of each NOTIFY that this connection receives. */
   receiveNotifications(notify: (payload: string) => void): void {
     this.#onNotice = (message) => notify((message as { payload?: string }).payload ?? '');
     this.client.on('notification', this.#onNotice);
@@ -102,7 +93,7 @@ export class PostgresConnection extends PooledConnection<PostgresClient, Postgre
   }
 }
 
-/** Converts bytes to their text format. pg-native would send them as a UTF-8 string, which changes them. */
+/** Sends bytes in text format, because pg-native would corrupt them by decoding them as UTF-8. */
 function portable(value: unknown): unknown {
   return Buffer.isBuffer(value) ? `\\x${value.toString('hex')}` : value;
 }
@@ -122,14 +113,13 @@ function resetSocket(client: PostgresClient): void {
   try {
     if (stream?.writable) stream.resetAndDestroy?.();
   } catch {
-    // Only plain TCP can be reset. A Unix or TLS socket has the method too, but it throws.
+    // A Unix or TLS socket has the method too, but it throws.
   }
   stream?.destroy?.();
 }
 
 /**
- * Cancels the statement of a client, and returns whether the request was delivered. Only this request finds the
- * statement behind a pooler. See
+ * Returns whether the request was delivered. Nothing else can stop a statement behind a pooler. See
  * https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS
  */
 async function requestCancel(client: PostgresClient, route: Route): Promise<boolean> {
@@ -140,7 +130,7 @@ async function requestCancel(client: PostgresClient, route: Route): Promise<bool
   const request = Buffer.alloc(16);
   [16, CANCEL_REQUEST_CODE, processID, secretKey].forEach((field, index) => request.writeInt32BE(field, 4 * index));
   const socket = route.createStream();
-  // The socket can outlive this call, and an error without a listener would crash the process.
+  // Without a listener, a late error would crash the process.
   socket.on('error', () => undefined);
   if (host.startsWith('/')) socket.connect(`${host}/.s.PGSQL.${port}`);
   else socket.connect(port, host);
@@ -158,7 +148,6 @@ async function requestCancel(client: PostgresClient, route: Route): Promise<bool
   }
 }
 
-/** Leaves a socket open for its peer to close, without keeping the process alive. */
 function linger(socket: PostgresStream): void {
   const timer = systemClock.after(CANCEL_LINGER_MS, () => socket.destroy());
   socket.once('close', () => timer.cancel()).unref?.();

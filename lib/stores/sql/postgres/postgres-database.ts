@@ -18,7 +18,6 @@ import { PostgresClientPool } from './postgres-pool.js';
 
 const MIN_MAJOR_VERSION = 12;
 
-/** Describes the database of a lock store or a record store. Its pool connects on first use. */
 export function postgresDatabase(settings: PostgresSettings): SqlDatabase {
   const pool = new PostgresClientPool(settings);
   return {
@@ -34,11 +33,8 @@ export function postgresDatabase(settings: PostgresSettings): SqlDatabase {
 }
 
 /**
- * Finds the schema in which the tables exist, or else may be created, by the `search_path`. A value that was SET on the
- * session counts only if the application has a connect hook: behind transaction pooling it may have been left by
- * another client.
- *
- * @throws LockOptionsError when the server is too old or the schema is unclear; LockStoreError when it is read-only
+ * Finds the schema by the `search_path`. A value that was SET on the session counts only if the application has a
+ * connect hook: behind a transaction pooler, another client may have left it.
  */
 async function locate(run: RunSql, settings: PostgresSettings, user: TableUser): Promise<Location> {
   const { address } = settings;
@@ -56,7 +52,7 @@ async function locate(run: RunSql, settings: PostgresSettings, user: TableUser):
   };
 }
 
-/** Returns the settings that no statement can override, unlike `synchronous_commit`. Every role may read them. */
+/** Omits `synchronous_commit`, which the statements override. */
 async function findLossySettings(run: RunSql, schema: string, table: string): Promise<LossySetting[]> {
   // With a synchronous standby, a commit does not depend on this server's disk. Neon turns fsync off for that reason.
   const { rows } = await run(
@@ -118,10 +114,7 @@ function usableSchema(schema: unknown, address: string, callSite: string): strin
   );
 }
 
-/**
- * Refuses a URL that names another schema than the store would use. Following it would be wrong too: instances that
- * already run have their locks and records in `found`.
- */
+/** Following the URL's schema would be wrong too, because running instances have their locks in `found`. */
 function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: string, callSite: string): void {
   if (schema !== undefined || namedSchema === undefined || namedSchema === found) return;
   const named = show(namedSchema);
@@ -133,7 +126,6 @@ function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: s
   throw errorOf(LockOptionsError, [problem, { kind: 'schema', text }]);
 }
 
-/** @throws LockOptionsError if the server is older than the statements require */
 async function requireSupportedVersion(run: RunSql, address: string): Promise<void> {
   const { rows } = await run(
     "SELECT current_setting('server_version_num') AS number, current_setting('server_version') AS version",

@@ -13,7 +13,6 @@ export interface PostgresPool {
   readonly connect: (...args: never[]) => unknown;
 }
 
-/** A query config of pg, as the store passes it to `client.query()`. */
 interface PostgresQuery {
   readonly text: string;
   readonly values?: readonly unknown[];
@@ -21,18 +20,16 @@ interface PostgresQuery {
   readonly types?: { getTypeParser(type: number, format?: string): (value: never) => unknown };
 }
 
-/** The members of a pg `PoolClient` that the store uses. */
 export interface PostgresClient {
   readonly host?: string;
   readonly port?: number;
-  /** Runs a query and calls `done` as soon as the reply is complete. A wrapper may return a promise instead. */
+  /** A wrapper may return a promise instead of calling `done`. */
   query(config: PostgresQuery, done: (error: unknown, result?: PostgresReply) => void): unknown;
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   removeListener(event: string, listener: (...args: unknown[]) => void): unknown;
   release(destroy?: boolean | Error): void;
 }
 
-/** The members of a pg `QueryResult` that the store reads. */
 export interface PostgresReply {
   readonly rows: readonly unknown[];
   readonly rowCount: number | null;
@@ -41,22 +38,20 @@ export interface PostgresReply {
 /** A socket, or what pg's option `stream` returns in its place. */
 export type PostgresStream = Duplex & Pick<Socket, 'connect'> & Partial<Pick<Socket, 'connecting' | 'unref'>>;
 
-/** The members of the store's pool that it uses. */
 export interface CallbackPool {
   readonly idleCount: number;
   readonly waitingCount: number;
   on(event: 'connect' | 'acquire' | 'error', listener: (client: PostgresClient) => void): unknown;
   on(event: 'release', listener: (error: unknown, client: PostgresClient) => void): unknown;
-  /** Checks out a client. `done` is called in the same tick in which the pool removes its own error listener. */
+  /** `done` is called in the same tick in which the pool removes its own error listener. */
   connect(done: (error: Error | undefined, client?: PostgresClient) => void): unknown;
   end(): Promise<void>;
 }
 
-/** Options of a pg `Pool` or `Client`, such as `{ host, port, user, password, database, ssl }`. */
 type PostgresConfig = Readonly<Record<string, unknown>>;
 
 export interface PostgresSource extends ConnectHooks {
-  /** The options of the store's pool. With a `template`, they override the template's. */
+  /** Overrides the options of the `template`, if any. */
   readonly config: PostgresConfig;
   readonly template?: (PostgresPool & PoolEvents) | undefined;
 }
@@ -84,7 +79,6 @@ const installed = optionalPackage(
   { version: '8.11', exports: 'escapeIdentifier' },
 );
 
-/** Describes why `value` is not a pg pool, or returns `undefined`. */
 export function poolProblem(value: unknown): string | undefined {
   if (typeof value !== 'object' || value === null) return 'not an object';
   if (!hasMethod(value, 'connect')) return 'without a method connect()';
@@ -93,25 +87,23 @@ export function poolProblem(value: unknown): string | undefined {
   return `a wrapper whose settings cannot be read (pass the pool inside it, or connection and the same schema; tested with ${TESTED_VERSIONS})`;
 }
 
-/** Returns the options with which the store's clients connect. */
 export function clientOptionsOf({ template, config }: PostgresSource): PostgresConfig {
   return (template && internalsOf(template)?.options) ?? config;
 }
 
-/** Creates an unconnected stream as pg does. With a connector or tunnel, only the option `stream` finds the server. */
+/** With a connector or tunnel, only pg's option `stream` finds the server. */
 export function createStream(source: PostgresSource): PostgresStream {
   const options = clientOptionsOf(source);
   const { stream } = options as { stream?: (options: PostgresConfig) => PostgresStream };
   return stream ? stream(options) : new Socket();
 }
 
-/** Whether the application runs code on each new connection, which may set its `search_path`. */
+/** Such a hook may set the `search_path`. */
 export function hasConnectHook(source: PostgresSource): boolean {
   const { onConnect, verify } = clientOptionsOf(source);
   return Boolean(onConnect ?? verify) || connectListeners(source, 'connect').length > 0;
 }
 
-/** Creates a pg pool, which connects on first use. @throws LockOptionsError when pg cannot be loaded */
 export async function ownPool(
   config: PostgresConfig,
   onClient: OnClient,
@@ -121,7 +113,7 @@ export async function ownPool(
   return createPool(await loadPackage<Pg>('postgresStore', library, advice), config, config, onClient);
 }
 
-/** Creates a pool with the classes and the settings of the application's pool, which has passed {@link poolProblem}. */
+/** @param template must have passed {@link poolProblem} */
 export function poolLike(
   template: PostgresPool,
   { max, min, connectionTimeoutMillis }: PostgresConfig,
@@ -132,10 +124,7 @@ export function poolLike(
   return createPool({ Pool: driverClass(template, 'connect') as Pg['Pool'], Client }, config, options, onClient);
 }
 
-/**
- * @param clientOptions read for each new connection, because an application may replace the password in its pool's
- *   options
- */
+/** @param clientOptions read for each new connection, because an application may replace the password */
 function createPool(
   classes: Pg,
   config: PostgresConfig,
@@ -161,7 +150,7 @@ function createPool(
   return pool;
 }
 
-/** Closes the connections of a pool that is no longer used, including the one that `min` keeps open. */
+/** Also closes the connection that `min` keeps open. */
 function closeWhenIdle(pool: CallbackPool): void {
   const close = (): void => {
     // pg has no method that closes an idle client, so each is checked out and destroyed.
@@ -175,8 +164,8 @@ function closeWhenIdle(pool: CallbackPool): void {
 }
 
 /**
- * Lets the process exit once a connection has been idle for `timeout` ms, although `min` keeps it open. The pool
- * references it again at its next checkout. With pg's `allowExitOnIdle`, a process would exit between two renewals.
+ * Lets the process exit although `min` keeps a connection open. The next checkout references it again. With pg's
+ * `allowExitOnIdle`, a process would exit between two renewals.
  */
 function unrefWhenIdle(pool: CallbackPool, timeout: number): void {
   const timers = new WeakMap<PostgresClient, Timer>();

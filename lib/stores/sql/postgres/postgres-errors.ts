@@ -18,33 +18,29 @@ const REASONS_BY_MESSAGE: readonly (readonly [RegExp, string])[] = [
 /** The errors of pg for `connectionTimeoutMillis` and `query_timeout`. They have no code. */
 const TIMEOUT_MESSAGES: readonly unknown[] = ['timeout expired', 'Query read timeout'];
 
-/** Returns the SQLSTATE of a server error. See https://www.postgresql.org/docs/current/errcodes-appendix.html */
+/** https://www.postgresql.org/docs/current/errcodes-appendix.html */
 function sqlState(error: unknown): string | undefined {
   const code = (error as { code?: unknown } | null | undefined)?.code;
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
 }
 
-/** Whether an error came from the socket or the client, and not from the server, whose errors have a severity. */
+/** Only the server's errors have a severity. */
 export function isSocketError(error: unknown): boolean {
   return (Object(error) as { severity?: unknown }).severity === undefined;
 }
 
-/** Whether the store, pg or the socket has given up waiting for the server. */
 export function isTimeout(error: unknown): boolean {
   const { code, message } = Object(error) as { code?: unknown; message?: unknown };
   return error instanceof LockStoreError || code === 'ETIMEDOUT' || TIMEOUT_MESSAGES.includes(message);
 }
 
-/** Whether the statement was rolled back by a deadlock or a serialization failure, and can be retried. */
+/** A deadlock or a serialization failure. */
 export function isConflict(error: unknown): boolean {
   const state = sqlState(error);
   return state === '40P01' || state === '40001';
 }
 
-/**
- * Whether the statement was rolled back for a reason that may concern a single row: a bad value (classes 22 and 54), a
- * constraint (23), a trigger (P0), or another transaction (a conflict, a lock timeout, a statement timeout).
- */
+/** A bad value (classes 22 and 54), a constraint (23), a trigger (P0), a conflict, or a lock or statement timeout. */
 export function isRowError(error: unknown): boolean {
   return /^(22|23|54|P0|40001|40P01|55P03|57014)/.test(sqlState(isLockError(error) ? error.cause : error) ?? '');
 }
@@ -53,10 +49,8 @@ export function isReadOnly(error: unknown): boolean {
   return sqlState(error) === '25006';
 }
 
-/** Returns why a retry cannot succeed until the configuration changes, or `undefined` if it can. */
 function permanentReason(error: unknown): string | undefined {
   const state = sqlState(error) ?? '';
-  // Class 28: invalid authorization.
   if (state.startsWith('28')) return 'the login was refused';
   // An unknown parameter or an invalid value is fatal only among the options of a new connection.
   const { severity } = Object(error) as { severity?: unknown };
@@ -64,7 +58,6 @@ function permanentReason(error: unknown): string | undefined {
   return REASONS[state] ?? REASONS_BY_MESSAGE.find(([pattern]) => pattern.test(detailOf(error)))?.[1];
 }
 
-/** Converts a driver error to a `LockError` that names the cause and says whether a retry can help. */
 export function toLockError(error: unknown, address: string): LockError {
   if (isLockError(error)) return error;
   const state = sqlState(error);
@@ -73,7 +66,6 @@ export function toLockError(error: unknown, address: string): LockError {
   // Retryable, because the server may be read-only only for the duration of a failover.
   const advice = isReadOnly(error) ? READ_ONLY : undefined;
   const text = `PostgreSQL at ${address} failed: ${reason ? `${reason}: ` : ''}${message}${advice ? ` (${advice})` : ''}`;
-  // A missing database is a configuration error, which no retry can fix.
   if (state === '3D000') return new LockOptionsError(text, error);
   return new LockStoreError(text, { cause: error, retryable: reason === undefined });
 }

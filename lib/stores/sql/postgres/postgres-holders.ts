@@ -7,11 +7,9 @@ import type { HolderUpdate } from '../locks/lock-table.js';
 import { parameters, statement, type RunSql, type Statement } from '../statement.js';
 
 /**
- * Returns an SQL condition that is always true, and lets a release commit without waiting for the disk or a standby.
- * The next grant follows it in the log, and flushes it, so a crash can only bring back a lock that nobody has taken
- * since. A lease with more than a minute left, such as a claim, would then block its key for too long, and is excepted.
- *
- * @param expiry the time at which the last of the released leases would have expired
+ * An always-true condition that lets a release commit without waiting for the disk or a standby. The next grant flushes
+ * it, so a crash can only bring back a lock that nobody has taken since. A lease whose `expiry` is over a minute away
+ * would then block its key for too long, so its release does wait.
  */
 export const withoutFlush = (expiry: string): string => `CASE WHEN ${expiry} <= clock_timestamp() + interval '1 minute'
   THEN set_config('synchronous_commit', 'off', true) IS NOT NULL ELSE true END`;
@@ -22,12 +20,9 @@ const timeOf = (ms: string): string => `to_timestamp(${ms} / 1000)`;
 const fit = (over = ''): string => `(max(holder_limit) ${over} = 0 OR count(*) ${over} <= min(holder_limit) ${over})`;
 
 /**
- * Selects the live holders of a row as `liveHolders()` reads them: `entry`, `place`, `owner` (NULL if the entry is not
- * understood), `holder_limit` and `until`. An exclusive lock is one entry that is not understood. The fields are cut
- * from the text, because the JSON operators fail on a label that the database's encoding lacks.
- *
- * @param row a relation with `holders` and `expires_at`
- * @param now the time in ms
+ * Selects the live holders of `row` as `liveHolders()` does. An exclusive lock is one unknown entry, whose `owner` is
+ * NULL. The fields are cut from the text, because the JSON operators fail on a label that the database's encoding
+ * lacks.
  */
 function holdersOf(row: string, now: string): string {
   return `
@@ -45,12 +40,7 @@ function holdersOf(row: string, now: string): string {
     ) AS parsed WHERE until > ${now}`;
 }
 
-/**
- * Returns an SQL expression that notifies every waiter for which there is room.
- *
- * @param holders selects the `holder_limit` of each holder
- * @param gone an array of the owners whose tickets the statement removes
- */
+/** Notifies every waiter that fits beside `holders`, except those in the array `gone`. */
 function notifyNext({ waiter }: LockTables, channel: string, holders: string, gone: string): string {
   return `(
     SELECT count(pg_notify('${channel}', owner)::text)::text FROM (
@@ -66,7 +56,7 @@ function notifyNext({ waiter }: LockTables, channel: string, holders: string, go
 
 const CLOCK = `SELECT ${msOf('clock_timestamp()')} AS now`;
 
-/** Selects the live holders of the key `@id`, without locking its row. */
+/** Does not lock the row. */
 const currentHolders = ({ lock }: LockTables): string =>
   `SELECT holder.* FROM clock, ${lock} AS seen, LATERAL (${holdersOf('seen', 'clock.now')}) AS holder WHERE seen.id = @id`;
 
@@ -79,7 +69,6 @@ export function dequeueStatement(names: LockTables, channel: string): Statement 
   );
 }
 
-/** Edits the holders of a key on PostgreSQL. */
 export class PostgresHolders implements HolderDialect {
   readonly #join: Statement;
   readonly #update: Statement;
@@ -116,8 +105,8 @@ export class PostgresHolders implements HolderDialect {
 }
 
 /**
- * Returns the last fencing token, or no row if the joiners do not fit. That is decided when the row is locked. It is
- * also checked before, because a renewal of an exclusive lock skips a locked row.
+ * Returns the last fencing token, or no row if the joiners do not fit. That is also checked before the row is locked,
+ * because the renewal of an exclusive lock would skip a locked row.
  */
 function joinStatement(names: LockTables, channel: string): string {
   const { lock, waiter } = names;

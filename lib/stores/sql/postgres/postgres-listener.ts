@@ -19,18 +19,14 @@ const LINGER_MS = 2_500;
 // A busy transaction pooler can pass one round by chance.
 const SESSION_CHECK_ROUNDS = 12;
 
-/**
- * Receives release notifications over one LISTEN connection, and reconnects when it fails. The connection is opened by
- * the first wait, and returns to the pool when there has been no waiter for a while. Without it, waiters poll more
- * often.
- */
+/** Receives release notifications over one LISTEN connection, which it keeps only while there are waiters. */
 export class PostgresListener implements SqlListener {
   onWarning: ((warning: string) => void) | undefined;
   onNotification: ((payload: string) => void) | undefined;
   #connection: PostgresConnection | undefined;
   #live = false;
   #closed = false;
-  /** Whether the listener is neither connected nor trying to connect. */
+  /** Neither connected nor trying to connect. */
   #idle = true;
   #waiters = 0;
   #lastWaitEndedAt = -Infinity;
@@ -64,7 +60,6 @@ export class PostgresListener implements SqlListener {
     this.#stop();
   }
 
-  /** The minimum time for which the connection is still needed, in ms. */
   get #neededForMs(): number {
     return this.#waiters > 0 ? LINGER_MS : this.#lastWaitEndedAt + LINGER_MS - performance.now();
   }
@@ -73,7 +68,7 @@ export class PostgresListener implements SqlListener {
     const { connectTimeout, commandTimeout, channel } = this.settings;
     let other: PostgresConnection | undefined;
     try {
-      // For the checks. It is taken first because it is always released, while a failure destroys the listener's own.
+      // Taken first because it is always released, while a failure destroys the listening connection.
       other = await this.pool.connect(connectTimeout);
       // A short timeout, because `other` may be the pool's only connection. A slow login serves the next attempt.
       const connection = await this.pool.connect(commandTimeout);

@@ -7,44 +7,34 @@ import { bind, parameters, statement, type RunSql, type SqlResult, type Statemen
 import { isRowError } from './postgres-errors.js';
 import { dequeueStatement, PostgresHolders, withoutFlush } from './postgres-holders.js';
 
-/** How long a batch of acquisitions waits for one row. It covers the commit of another process's acquisition. */
+/** Long enough for another process's acquisition to commit. */
 const BATCH_LOCK_TIMEOUT = '20ms';
 
-// now() would return the start of the transaction. https://www.postgresql.org/docs/current/functions-datetime.html
+// now() would return the start of the transaction.
 const NOW = 'clock_timestamp()';
 const MS_NOW = '(EXTRACT(EPOCH FROM clock.now) * 1000)::float8::text';
 const MAX_TICKET = '9223372036854775807';
 
 const sql = (text: string): Statement => statement('dollar', text);
 const ms = (interval: string): string => `(EXTRACT(EPOCH FROM (${interval})) * 1000)::float8::text`;
-/**
- * Turns array parameters into rows. The subqueries hide their length, so that the server keeps one plan instead of
- * planning each batch.
- */
+/** The subqueries hide the arrays' length, so that the server keeps one plan for all batches. */
 const unnest = (...types: string[]): string =>
   `unnest(${types.map((type, index) => `(SELECT $${index + 1}::${type}[])`).join(', ')})`;
 
 interface PostgresStatements extends LockStatements {
-  /** `@id @owner`. Removes the owner's ticket and row. */
+  /** `@id @owner`. */
   readonly abandon: Statement;
   /**
-   * Renews many leases: arrays of hashes, owners and lease times in ms. Returns `owner` and `renewed` for each live
-   * one. It skips a row that another transaction has locked, because waiting for one key would cost all others their
+   * Takes arrays of ids, owners and ttls. Skips locked rows, because waiting for one would cost all others their
    * renewal.
    */
   readonly renewal: string;
   /**
-   * Acquires many keys: arrays of hashes, keys, owners, labels and lease times in ms. Returns `id` (hex) and `fence`
-   * for each acquisition that has won.
-   *
-   * This is the only batch that waits for rows, because an insert cannot skip an uncommitted one. It takes them in the
-   * order of their ids, so batches cannot deadlock, and it fails after {@link BATCH_LOCK_TIMEOUT}.
+   * Takes arrays of ids, keys, owners, labels and ttls. An insert cannot skip an uncommitted row, so it waits for up to
+   * {@link BATCH_LOCK_TIMEOUT}, in the order of the ids to avoid deadlocks.
    */
   readonly acquireBatch: string;
-  /**
-   * Releases many keys: arrays of hashes and owners. Returns `id` (hex) and `live` for each row; `live` is NULL if it
-   * is locked and was skipped.
-   */
+  /** Takes arrays of ids and owners. `live` is NULL for a row that was locked and skipped. */
   readonly releaseBatch: string;
 }
 
@@ -100,7 +90,6 @@ export class PostgresLocks implements LockDialect {
   }
 }
 
-/** @param channel the channel on which the first waiter is notified of its turn */
 function lockStatements(names: LockTables, channel: string): PostgresStatements {
   const { lock, waiter } = names;
   const later = (span: string): string => `${NOW} + ${span}::float8 * interval '1 millisecond'`;
@@ -115,8 +104,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
         WHERE queued.id = ${id} AND queued.expires_at > ${NOW} AND ${blocks}
       )
     )`;
-  // The token is issued in RETURNING, with the row locked. A token issued earlier could be lower than that of a
-  // previous holder.
+  // The token is issued in RETURNING, with the row locked, or it could be lower than a previous holder's.
   const upsert = (rows: string): string => `
     INSERT INTO ${lock} AS held (id, key, owner, label, holders, acquired_at, expires_at) ${rows}
     ON CONFLICT (id) DO UPDATE SET key = excluded.key, owner = excluded.owner, label = excluded.label,
@@ -128,9 +116,7 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
       SELECT @id::bytea, @key::text, @owner::text, @label::text, NULL::text, ${NOW}, ${later('@ttl')}
       WHERE ${mayAcquire('@id', '@owner', blocks)}`);
 
-  /**
-   * Selects `value` and notifies the first waiter, if any. Both share one column, because each column has a cost in pg.
-   */
+  /** The notification shares a column with `value`, because each column has a cost in pg. */
   const notifyFirst = (value: string, id = '@id'): string => `concat(${value}, (
       SELECT pg_notify('${channel}', head.owner)::text FROM (
         SELECT queued.owner FROM ${waiter} AS queued
@@ -143,7 +129,6 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
   // A read-only server refuses this, so that a connection to a demoted primary cannot report an outdated state.
   const onPrimary = `WITH on_primary AS (DELETE FROM ${lock} WHERE false)`;
 
-  /** Selects the live holders of the keys that match `condition`. */
   const inspection = (condition: string): string => `${onPrimary}
       SELECT held.key, held.owner, held.label, held.holders, ${ms('clock.now - held.acquired_at')} AS age,
         ${ms('held.expires_at - clock.now')} AS remaining, ${MS_NOW} AS now, (
@@ -249,7 +234,6 @@ function lockStatements(names: LockTables, channel: string): PostgresStatements 
   };
 }
 
-/** Returns one array per field, as `unnest()` takes them. */
 function columnsOf<T>(items: readonly T[], fields: readonly (keyof T)[]): unknown[][] {
   return fields.map((field) => items.map((item) => item[field]));
 }

@@ -14,10 +14,9 @@ import {
 } from './postgres-driver.js';
 import { isReadOnly, isTimeout } from './postgres-errors.js';
 
-/** The start of a session in microseconds since 1970, which tells it from a later one with the same pid. */
+/** Distinguishes a session from a later one with the same pid. */
 const SESSION_START = '(extract(epoch FROM backend_start) * 1000000)::bigint';
 
-/** Checks connections out of the store's pg pool. */
 export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient, PostgresConnection> {
   protected readonly isReadOnlyError = isReadOnly;
   protected readonly isTimeout = isTimeout;
@@ -29,7 +28,6 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
     isDirect: (client) => this.#direct.has(client),
     createStream: () => createStream(this.settings.source),
   };
-  /** The clients that have not finished connecting, and have a socket that can be destroyed. */
   readonly #connecting = new Set<PostgresClient>();
 
   constructor(private readonly settings: PoolSettings & { readonly source: PostgresSource }) {
@@ -90,8 +88,6 @@ export class PostgresClientPool extends ClientPool<CallbackPool, PostgresClient,
 }
 
 /**
- * Terminates sessions, and returns those that still existed.
- *
  * Pgpool-II recognizes the call only with a literal pid, in a statement without parameters. It takes any other
  * termination for a shutdown of the server, and detaches that server for all its clients.
  */

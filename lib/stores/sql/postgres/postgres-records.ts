@@ -15,11 +15,9 @@ const LATER = `${NOW} + @ttl::float8 * interval '1 millisecond'`;
 const sql = (text: string) => statement('dollar', text);
 
 /**
- * Creates a store for idempotency records in a PostgreSQL table.
+ * Creates a store for idempotency records in a PostgreSQL table, by default `idempotency_record`.
  *
- * @param options those of `postgresStore()` that concern the connection and the table; `table` defaults to
- *   `'idempotency_record'`
- * @throws LockOptionsError when an option is missing, unknown or out of range
+ * @throws LockOptionsError when an option is invalid
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
   return duplicable(() => createRecords(options));

@@ -30,11 +30,7 @@ const SOCKET_VOCABULARY: Vocabulary = { ...VOCABULARY, passed: [...VOCABULARY.pa
 
 const FILE_PARAMETERS = { ca: 'sslrootcert', cert: 'sslcert', key: 'sslkey' };
 
-/**
- * Returns the options with which pg does what a URL says.
- *
- * @param ssl the option `ssl` beside the URL
- */
+/** Translates a URL, and the option `ssl` beside it, to pg's options. */
 export function postgresUrlOptions(url: string, ssl: unknown, refuse: Refuse): DriverConfig {
   const { base, parameters } = splitUrl(url, refuse);
   const vocabulary = /^socket:/i.test(base) ? SOCKET_VOCABULARY : VOCABULARY;
@@ -68,7 +64,7 @@ function escapePath(path: string): string {
   return encodeURIComponent(path).replaceAll('%2F', '/');
 }
 
-/** Returns the schema that a URL names for another client, which is the first one of a search path. */
+/** Returns the first schema that a URL names for another client. */
 export function schemaInUrl(url: unknown): string | undefined {
   const query = /\?([^#]*)/.exec(String(url))?.[1];
   return [...new URLSearchParams(query)]

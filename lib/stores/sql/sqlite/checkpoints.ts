@@ -4,7 +4,6 @@ import { closeQuietly, type SqliteDatabase } from './sqlite-driver.js';
 /** About the size at which SQLite runs its automatic checkpoint: 1,000 pages. */
 const MAX_LOG_BYTES = 4 * 2 ** 20;
 
-/** Whether the connection's SQLite is older than 3.51.3, and so needs {@link Checkpoints}. */
 export function hasWalResetBug(database: SqliteDatabase): boolean {
   const { version } = database.prepare('SELECT sqlite_version() AS version').get({}) as { version: string };
   const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
@@ -20,10 +19,9 @@ export function hasWalResetBug(database: SqliteDatabase): boolean {
  * the checkpoint cannot copy anything.
  */
 export class Checkpoints {
-  /** The connection for the read transaction: a connection cannot run a checkpoint within its own. */
+  /** A connection cannot run a checkpoint within its own read transaction. */
   #reader: SqliteDatabase | undefined;
 
-  /** @param connect opens another connection to the file of `database` */
   constructor(
     private readonly database: SqliteDatabase,
     private readonly logPath: string,
@@ -33,7 +31,7 @@ export class Checkpoints {
     database.exec(`PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = ${MAX_LOG_BYTES}`);
   }
 
-  /** Never throws: as in SQLite, a checkpoint that fails is left to the next operation. */
+  /** Never throws: as in SQLite, the next operation retries a failed checkpoint. */
   runIfDue(): void {
     try {
       if ((statSync(this.logPath, { throwIfNoEntry: false })?.size ?? 0) <= MAX_LOG_BYTES) return;

@@ -5,17 +5,11 @@ const WALL = `CAST(ROUND(unixepoch('subsec') * 1000) AS INTEGER)`;
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
- * Returns a clock that all processes of a host share. It starts from the wall clock when the file is first opened after
- * a boot, and then follows the system's monotonic clock, so changes to the wall clock do not affect it.
+ * Returns a clock that all processes of a host share, in ms since 1970. It starts from the wall clock after each boot,
+ * and then follows the monotonic clock. Where boots cannot be told apart, it is the wall clock. Must be called within a
+ * transaction.
  *
- * It falls back to the wall clock if boots cannot be told apart: on systems other than Linux, and in a container with
- * its own boot id.
- *
- * Must be called within a transaction.
- *
- * @param clock the table that stores the start of the clock
  * @param volatile the tables that are emptied after a reboot, because the processes of their rows have ended
- * @returns a function for the approximate time in ms since 1970
  */
 export function hostClock(database: SqliteDatabase, clock: string, volatile: readonly string[] = []): () => number {
   const boot = bootId();

@@ -18,36 +18,31 @@ import {
 import { isBusy, resultCode, toLockError, whyNotOpened } from './sqlite-errors.js';
 import type { SqliteSettings } from './sqlite-options.js';
 
-/** Limits how long one transaction keeps other processes from writing: to a millisecond or two. */
+/** Keeps a transaction from blocking other processes for more than about 2 ms. */
 const MAX_BATCH_SIZE = 128;
 
-/**
- * Runs its callback in a transaction, and rolls back if the callback throws. A nested call joins the open transaction,
- * so its error must not be caught within that one.
- */
+/** A nested call joins the open transaction, so its error must not be caught within that one. */
 export type Transaction = <T>(work: () => T) => T;
 
-/** The class with the operations of a store. It is instantiated for each new connection, within a transaction. */
+/** Instantiated for each new connection, within a transaction. */
 type TableClass<Table> = new (database: SqliteDatabase, tables: LockTables, transaction: Transaction) => Table;
 
 interface Connected<Table> {
   readonly database: SqliteDatabase;
   readonly checkpoints: Checkpoints | undefined;
-  /** The identity of the file when it was opened. */
   readonly file: string | undefined;
   readonly table: Table;
   readonly transaction: Transaction;
 }
 
-/** Operations that share a transaction. */
 interface Batch<Table> {
   readonly operations: ((table: Table) => unknown)[];
   readonly results: Promise<unknown[]>;
 }
 
 /**
- * The store's own connection. It is reopened after a failure or when the file was replaced: a process that kept using a
- * moved or deleted file would not exclude those that open the new one.
+ * The store's own connection. It is reopened after a failure, or when the file was replaced, because the old file would
+ * not exclude processes that open the new one.
  */
 export class SqliteConnection<Table> {
   readonly #lifecycle = new Lifecycle<SqliteDriver>({
@@ -67,7 +62,6 @@ export class SqliteConnection<Table> {
     private readonly warn: (warning: string) => void,
   ) {}
 
-  /** Resolves the path of the write-ahead log, which exists only in WAL mode. */
   findWriteAheadLog(): string {
     return `${realpathSync(this.settings.filename)}-wal`;
   }
@@ -76,14 +70,13 @@ export class SqliteConnection<Table> {
     return this.#lifecycle.open();
   }
 
-  /** Runs one operation, and retries while the database is busy, up to the command timeout. */
   run<T>(work: (table: Table) => T): Promise<T> {
     return this.#runOrRestore(({ table }) => work(table));
   }
 
   /**
-   * Like {@link run}, but shares one transaction with the writes that are requested before the next microtask. A commit
-   * costs more than the statements of a lock. SQLite locks the whole file, so no key can hold up the others.
+   * Shares one transaction with other writes of this tick, because a commit costs more than a lock's statements. SQLite
+   * locks the whole file, so no key can hold up the others.
    */
   write<T>(work: (table: Table) => T): Promise<T> {
     const { operations, results } = (this.#batch ??= this.#openBatch());
@@ -92,9 +85,7 @@ export class SqliteConnection<Table> {
     return results.then((values) => values[index] as T);
   }
 
-  /**
-   * Runs one operation without retrying. Returns `undefined` if the database is busy or closed, or the operation fails.
-   */
+  /** Returns `undefined` if the database is busy or closed, or the operation fails. */
   tryNow<T>(work: (table: Table) => T): T | undefined {
     try {
       return this.#connected && work(this.#connected.table);
@@ -175,7 +166,7 @@ export class SqliteConnection<Table> {
     try {
       const connect = (): SqliteDatabase => new Driver(filename, { timeout: 0 });
       const opened = (database = connect());
-      // Each step may find the file locked by another process that is starting at the same time.
+      // Another process that is starting may lock the file at any step.
       const step = <T>(work: () => T) => retryWhileBusy(work, commandTimeout, filename);
       await step(() => this.#configure(opened));
       const checkpoints = await step(() =>
@@ -245,7 +236,6 @@ export class SqliteConnection<Table> {
   }
 }
 
-/** Prepares statements so that they return object rows and plain numbers, whatever the database's defaults. */
 export function prepareAll<Name extends string>(
   database: SqliteDatabase,
   texts: Readonly<Record<Name, string>>,
@@ -260,7 +250,6 @@ export function prepareAll<Name extends string>(
   return Object.fromEntries(statements) as Record<Name, SqliteStatement>;
 }
 
-/** Prepares the statements that begin and end a transaction. */
 function transactionsOf(database: SqliteDatabase): Transaction {
   // IMMEDIATE, because upgrading a read transaction to a write transaction can fail.
   const begin = database.prepare('BEGIN IMMEDIATE');
@@ -279,7 +268,7 @@ function transactionsOf(database: SqliteDatabase): Transaction {
       try {
         rollback.run({});
       } catch {
-        // Some errors roll back automatically. The original error is the one to report.
+        // Some errors roll back automatically.
       }
       throw error;
     } finally {
@@ -300,12 +289,7 @@ function identityOf(filename: string): string | undefined {
   return stat && `${stat.dev}:${stat.ino}`;
 }
 
-/**
- * Runs `work`, and retries while another connection has the database locked. This replaces SQLite's busy handler, which
- * would block the event loop. A write takes tens of microseconds, so the first retry usually succeeds.
- *
- * @param timeout the time in ms after which the file counts as unavailable
- */
+/** Replaces SQLite's blocking busy handler. A write takes tens of microseconds, so the first retry usually succeeds. */
 export async function retryWhileBusy<T>(work: () => T, timeout: number, filename: string): Promise<T> {
   const start = performance.now();
   for (let attempts = 0; ; attempts += 1) {

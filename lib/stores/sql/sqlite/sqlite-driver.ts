@@ -6,11 +6,11 @@ export interface SqliteStatement {
   run(parameters: object): { changes: number | bigint };
   all(parameters: object): unknown[];
   get(parameters: object): unknown;
-  /** Sets whether integers are returned as bigints (better-sqlite3). */
+  /** Only in better-sqlite3. */
   safeIntegers?(on: boolean): unknown;
-  /** Sets whether integers are returned as bigints (`node:sqlite`). */
+  /** Only in `node:sqlite`. */
   setReadBigInts?(on: boolean): unknown;
-  /** Sets whether rows are returned as arrays (`node:sqlite`). */
+  /** Only in `node:sqlite`. */
   setReturnArrays?(on: boolean): unknown;
 }
 
@@ -24,7 +24,6 @@ export interface SqliteDatabase {
 /** A database constructor: the `Database` class of better-sqlite3, or the `DatabaseSync` class of `node:sqlite`. */
 export type SqliteDriver = new (filename: string, options?: { timeout?: number }) => SqliteDatabase;
 
-/** The drivers that the store can load by itself. */
 export const DRIVER_NAMES = ['better-sqlite3', 'node:sqlite'] as const;
 export type SqliteDriverName = (typeof DRIVER_NAMES)[number];
 
@@ -38,11 +37,6 @@ const betterSqlite3 = optionalPackage('better-sqlite3', 'default', async (rethro
   }
 });
 
-/**
- * Loads the requested driver. The default is better-sqlite3 if it is installed, and otherwise `node:sqlite`.
- *
- * @throws LockOptionsError when the driver is not available
- */
 export async function loadDriver(
   wanted: SqliteDriverName | SqliteDriver | undefined,
   library: OptionalPackage = betterSqlite3,

@@ -16,7 +16,6 @@ const NAMES: Partial<Record<number, string>> = {
   26: 'SQLITE_NOTADB',
 };
 
-/** Returns the primary SQLite result code of an error from either driver. */
 export function resultCode(error: unknown): string | undefined {
   const { code, errcode } = (error ?? {}) as { code?: unknown; errcode?: unknown };
   // The primary code is the low byte of an extended code, or the first two words of its name.
@@ -24,13 +23,11 @@ export function resultCode(error: unknown): string | undefined {
   return typeof code === 'string' ? /^SQLITE_[A-Z]+/.exec(code)?.[0] : undefined;
 }
 
-/** Whether another connection has the database locked, so that a retry can succeed. */
 export function isBusy(error: unknown): boolean {
   const code = resultCode(error);
   return code === 'SQLITE_BUSY' || code === 'SQLITE_LOCKED' || code === 'SQLITE_PROTOCOL';
 }
 
-/** Converts a driver error to a `LockError` that names the problem and says whether a retry can help. */
 export function toLockError(error: unknown, filename: string): LockError {
   if (isLockError(error)) return error;
   const reason = permanentReason(resultCode(error), filename);
@@ -59,7 +56,7 @@ function permanentReason(code: string | undefined, filename: string): string | u
   }
 }
 
-/** Describes a permanent problem with the path. Returns `undefined` otherwise, such as for too many open files. */
+/** Returns `undefined` if the problem may be temporary, such as too many open files. */
 export function whyNotOpened(filename: string): string | undefined {
   const folder = dirname(filename);
   if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory()) {

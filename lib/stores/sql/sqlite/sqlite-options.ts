@@ -18,23 +18,16 @@ import { DRIVER_NAMES, type SqliteDatabase, type SqliteDriver, type SqliteDriver
 /** The options of `sqliteStore()`. Set exactly one of `filename` and `database`. */
 export interface SqliteStoreOptions extends DataLossOptions {
   /**
-   * The path of the database file, absolute or relative to the working directory. The file is created if it is missing;
-   * its directory must exist.
-   *
-   * Prefer a dedicated file on a local disk. In the application's database, a long transaction would block all locking,
-   * and SQLite's file locks do not work over a network. Within one process, open the file through only one driver: on
-   * POSIX systems, two copies of SQLite cancel each other's file locks (see "How To Corrupt An SQLite Database File").
+   * The path of the database file, which is created if it is missing. Its directory must exist. Prefer a dedicated file
+   * on a local disk, and within one process, open it through only one driver.
    */
   readonly filename?: string | undefined;
   /**
    * The application's open database: a better-sqlite3 or `node:sqlite` connection, or an object of TypeORM, Drizzle,
    * Knex or MikroORM 6 on better-sqlite3. The store opens its own connection to the same file with the same driver.
    *
-   * SQLite allows one writer for each file, so locks are unavailable during the application's write transactions, and a
-   * lock that such a transaction awaits fails. Use `filename` with a separate file if those span an `await`.
-   *
-   * With Prisma, MikroORM 7 or the package `sqlite3`, as in Sequelize 6, pass a `filename` other than the
-   * application's. TypeORM on sql.js is not supported.
+   * Locks are unavailable during the application's write transactions, so if those span an `await`, use `filename` with
+   * a separate file.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
@@ -49,26 +42,22 @@ export interface SqliteStoreOptions extends DataLossOptions {
    */
   readonly table?: string | undefined;
   /**
-   * Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration.
-   *
-   * If the file or its table is deleted later, calls fail until a file with the tables exists, and the store then
-   * switches to it. With `allowDataLoss`, or if `NODE_ENV` is `development` or `test`, the store creates an empty table
-   * itself, unless this option is `false`.
+   * Whether to create missing tables. If `false`, run `sqliteSchema()` in a migration. A running store recreates a
+   * deleted table or file only if this is `true`, and then only with `allowDataLoss`, or if `NODE_ENV` is `development`
+   * or `test`.
    *
    * @default true
    */
   readonly createTable?: boolean | undefined;
   /**
-   * The interval at which the first waiter polls for the key. In a long wait, it grows to 500 ms. On Linux and macOS,
-   * changes to the write-ahead log wake waiters sooner, so polling is a fallback. On other systems, or outside WAL
-   * mode, it determines the hand-off latency.
+   * The interval at which the first waiter polls. In a long wait, it grows to 500 ms. On Linux and macOS, changes to
+   * the write-ahead log wake waiters sooner.
    *
    * @default '20ms'
    */
   readonly pollInterval?: Duration | undefined;
   /**
-   * How long an operation retries while another connection has the database locked, before the store counts as
-   * unavailable. Retrying does not block the event loop.
+   * How long an operation retries while another connection has the database locked.
    *
    * @default '1s'
    */
@@ -150,20 +139,15 @@ export interface SqliteSettings extends Omit<Values<typeof RULES>, 'filename' | 
   readonly tables: LockTables;
 }
 
-/** Returns the `description` of a store. */
 export const describeTable = ({ filename, tables }: SqliteSettings): string => `${filename}, table "${tables.lock}"`;
 
-/** @throws LockOptionsError */
 export function readSqliteOptions(given: SqliteStoreOptions, callSite: string = SHAPE.callSite): SqliteSettings {
   const { database, filename = '', driver, table, ...settings } = readOptions({ ...SHAPE, callSite }, RULES, given);
   const source = database === undefined ? { filename, driver } : sourceOf(database);
   return { ...settings, ...source, tables: table };
 }
 
-/**
- * Returns the file and the class of an open database. A second copy of SQLite in the process would cancel its file
- * locks.
- */
+/** Reuses the open database's driver, because a second copy of SQLite in the process would cancel its file locks. */
 function sourceOf({ pool, settings }: PoolSource<SqliteDatabase>): { filename: string; driver: SqliteDriver } {
   const { filename, driver } = pool ? { filename: fileOf(pool), driver: pool.constructor } : { ...settings };
   if (filename !== '' && filename !== ':memory:')

@@ -27,14 +27,10 @@ interface Row {
 type StatementName = keyof ReturnType<typeof recordStatements>;
 
 /**
- * Creates a store for idempotency records in an SQLite file, for the processes of one host.
+ * Creates a store for idempotency records in an SQLite file, by default in the table `idempotency_record`. Each
+ * completed record is flushed so that it outlasts a power failure, which blocks the event loop meanwhile.
  *
- * Each completed record is flushed, so that it outlasts a power failure. That blocks the event loop until the disk has
- * written it. The only related table is `<table>_clock`.
- *
- * @param options those of `sqliteStore()` that concern the connection and the table; `table` defaults to
- *   `'idempotency_record'`
- * @throws LockOptionsError when an option is missing, unknown or out of range
+ * @throws LockOptionsError when an option is invalid
  */
 export function sqliteRecords(options: SqliteRecordsOptions): RecordStore {
   return duplicable(() => createRecords(options));
@@ -60,7 +56,6 @@ function createRecords(options: SqliteRecordsOptions): RecordStore {
   return records;
 }
 
-/** The operations on the record table of one open database. */
 class RecordTable {
   readonly #now: () => number;
   readonly #statements: Record<StatementName, SqliteStatement>;
@@ -100,12 +95,11 @@ class RecordTable {
     }
   }
 
-  /** Runs a statement, and returns whether it has changed a row. */
   change(name: StatementName, values: object): boolean {
     return this.#statements[name].run({ ...values, now: this.#now() }).changes > 0;
   }
 
-  /** Returns the state of the live record, unless there is none or it is the lease of `owner`. */
+  /** Ignores the lease of `owner`. */
   inspect(key: string, owner?: string): LiveRecord | undefined {
     const row = this.#statements.read.get({ key, now: this.#now() }) as Row | undefined;
     if (row === undefined || row.owner === owner) return undefined;
@@ -123,7 +117,7 @@ function recordStatements(table: string) {
     release: `DELETE FROM "${table}" WHERE ${live}`,
     extend: `UPDATE "${table}" SET expires_at = @now + @ttl WHERE ${live}`,
     forget: `DELETE FROM "${table}" WHERE key = @key AND expires_at > @now AND owner IS NULL AND response IS NOT NULL`,
-    // Each acquisition sweeps, so it waits behind the leases that it spares, instead of searching past them.
+    // Every acquisition sweeps, so this examines only ten rows instead of searching past retained leases.
     sweep: `
       DELETE FROM "${table}" WHERE key IN (SELECT key FROM "${table}" WHERE expires_at <= @now LIMIT 10)
       AND (owner IS NULL OR expires_at + ${EXPIRED_LEASE_RETENTION_MS} <= @now)`,

@@ -17,18 +17,10 @@ const GUARANTEES: StoreGuarantees = {
 };
 
 /**
- * Creates a lock store in an SQLite file, for the processes of one host. It needs no server. Leases are measured on a
- * clock that all processes of the host share.
+ * Creates a lock store in an SQLite file, for the processes of one host. It needs no server. A lock costs two short
+ * transactions, and a waiter whose process has died is skipped within two seconds.
  *
- * A lock costs two short transactions. Up to 128 acquisitions and releases that start together share one. A waiter
- * whose process has died is skipped within two seconds.
- *
- * SQLite before 3.51.3, as in older releases of better-sqlite3, can [lose a
- * commit](https://sqlite.org/wal.html#walresetbug) when one connection copies the write-ahead log into the file while
- * another writes. The store avoids that on its own connections. Whatever else writes to the file from another process
- * or thread, such as your application or the `sqlite3` shell, needs 3.51.3 or later.
- *
- * @throws LockOptionsError when an option is missing, unknown or out of range
+ * @throws LockOptionsError when an option is invalid
  */
 export function sqliteStore(options: SqliteStoreOptions): LockStore {
   return duplicable(() => createStore(readSqliteOptions(options)));

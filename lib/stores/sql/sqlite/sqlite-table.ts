@@ -50,14 +50,10 @@ interface OwnTicket {
 
 type Statements = Record<keyof ReturnType<typeof lockStatements>, SqliteStatement>;
 
-/**
- * The operations of a `LockTable` on one open database. All are synchronous and take tens of microseconds. If the
- * database is busy, they throw without changing anything.
- */
+/** The synchronous operations of a `LockTable`. If the database is busy, they throw without changing anything. */
 export class SqliteTable {
   readonly #now: () => number;
   readonly #statements: Statements;
-  /** The key after which the next sweep continues. */
   #sweptUpTo = '';
 
   constructor(
@@ -167,7 +163,7 @@ export class SqliteTable {
     });
   }
 
-  /** Works like {@link acquire} for a queued owner, but writes only to acquire the key or renew the ticket. */
+  /** Like {@link acquire}, but writes only to take the key or renew the ticket. */
   poll(acquisition: Acquisition, ticketLife: number): AttemptResult {
     const { readState, ticket } = this.#statements;
     const now = this.#now();
@@ -256,7 +252,7 @@ function inspectionOf(
   return { owner, label, age, remaining, waiters, fence: BigInt(fence) };
 }
 
-/** Returns the SQL of every statement that the store runs. All times, including `@now`, are in ms on the host clock. */
+/** All times, including `@now`, are in ms on the host clock. */
 function lockStatements({ lock, waiter, fence }: LockTables) {
   const inspection = `
     SELECT held.key, held.owner, held.label, held.holders, held.fence, @now - held.acquired_at AS age,
@@ -265,9 +261,7 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
     ) AS waiters
     FROM "${lock}" AS held WHERE held.expires_at > @now`;
   return {
-    /**
-     * Selects one row with the live holder of a key and the owner of the first live ticket, each NULL if there is none.
-     */
+    /** Always selects one row. */
     readState: `
       SELECT held.owner, held.label, held.holders, held.fence, held.expires_at - clock.now AS remaining, (
         SELECT queued.owner FROM "${waiter}" AS queued
@@ -276,7 +270,6 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
       FROM (SELECT CAST(@now AS INTEGER) AS now) AS clock
       LEFT JOIN "${lock}" AS held ON held.key = @key AND held.expires_at > clock.now`,
 
-    /** Selects the remaining lifetime of an owner's ticket, and the number of live tickets ahead of it. */
     ticket: `
       SELECT mine.expires_at - @now AS remaining, (
         SELECT COUNT(*) FROM "${waiter}" AS queued
@@ -284,7 +277,6 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
       ) AS ahead
       FROM "${waiter}" AS mine WHERE mine.owner = @owner`,
 
-    /** The live tickets in queue order. A limit of 0 means any number. */
     queue: `
       SELECT owner, holder_limit AS "limit", expires_at - @now AS remaining FROM "${waiter}"
       WHERE key = @key AND expires_at > @now ORDER BY ticket`,
@@ -295,10 +287,7 @@ function lockStatements({ lock, waiter, fence }: LockTables) {
 
     dequeue: `DELETE FROM "${waiter}" WHERE owner = @owner`,
 
-    /**
-     * Issues `@tokens` tokens and returns the last. They follow the clock, so they increase even after lost commits or
-     * a lost file.
-     */
+    /** Returns the last of `@tokens` tokens. They follow the clock, so they increase even after lost commits. */
     nextFence: `
       INSERT INTO "${fence}" (id, last) VALUES (1, @now * 1000 + @tokens - 1)
       ON CONFLICT (id) DO UPDATE SET last = MAX(last + @tokens, excluded.last) RETURNING last`,

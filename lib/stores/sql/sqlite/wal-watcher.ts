@@ -6,16 +6,12 @@ import type { PollPace, SqlWaiters } from '../locks/sql-waiters.js';
 import type { SqliteConnection } from './sqlite-connection.js';
 import type { SqliteTable } from './sqlite-table.js';
 
-/**
- * Ten times the cost of one poll. Spacing polls by this much per waiter limits polling to about 10% of the CPU time.
- */
+/** Ten times the cost of a poll, so that polling takes about 10% of the CPU time at most. */
 const POLL_SPACING_MS = 0.2;
 // The file system may report a write just before SQLite makes it visible, so waiters poll a second time.
 const SECOND_POLL_MS = 2;
 
-/**
- * Wakes waiters when the write-ahead log changes, as it does on every release. Without file watching, they only poll.
- */
+/** Wakes waiters when the write-ahead log changes, as it does on every release. */
 export class WalWatcher implements SqlWaiters {
   readonly #wakeSignals = new Set<WakeSignal>();
   #watcher: FSWatcher | undefined;
@@ -34,14 +30,14 @@ export class WalWatcher implements SqlWaiters {
 
   add(_: AcquireRequest, wakeSignal: WakeSignal): void {
     this.#wakeSignals.add(wakeSignal);
-    // Keeps the process alive during the wait. Unlike a socket, a database file does not.
+    // Unlike a socket, a database file does not keep the process alive.
     this.#keepAlive ??= setInterval(() => undefined, MAX_TIMEOUT_MS);
     if (this.#watcher === undefined) this.#start();
   }
 
   delete({ key, owner }: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void {
     this.#wakeSignals.delete(wakeSignal);
-    // Best effort, so that the next waiter need not wait for this ticket to expire. The engine also calls abandon().
+    // Best effort, so that the next waiter is served sooner. The engine also calls abandon().
     if (failed) this.connection.tryNow((table) => table.abandon(key, owner));
     if (this.#wakeSignals.size > 0) return;
     this.#stop();
@@ -64,7 +60,7 @@ export class WalWatcher implements SqlWaiters {
       watcher.on('error', () => this.#stop());
       this.#watcher = watcher;
     } catch {
-      // The log does not exist, the watch limit is reached, or the file system cannot be watched. Polling still works.
+      // The log is missing or cannot be watched. Polling still works.
     }
   }
 

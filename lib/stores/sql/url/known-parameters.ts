@@ -19,9 +19,8 @@ const TUNING = [
 ];
 
 /**
- * Returns the parameters that the driver reads, apart from those for TLS.
- *
- * @throws LockOptionsError for one that is not known, because it could ask for security or name a place
+ * Returns the parameters that the driver reads, apart from TLS. Refuses an unknown one, because it could ask for
+ * security or name another server.
  */
 export function passedParameters(
   parameters: readonly UrlParameter[],

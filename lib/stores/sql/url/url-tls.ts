@@ -34,17 +34,14 @@ type TlsFile = 'ca' | 'cert' | 'key';
 const FILES: Readonly<Record<string, TlsFile>> = { sslrootcert: 'ca', sslca: 'ca', sslcert: 'cert', sslkey: 'key' };
 
 export interface UrlTls {
-  /** `undefined` if the URL says nothing about TLS. */
   readonly mode: TlsMode | undefined;
   readonly files: readonly { readonly option: TlsFile; readonly path: string; read(): string }[];
 }
 
-/** Whether {@link readTls} takes the parameter with this {@link plainWord}. */
 export const isTlsKey = (key: string): boolean => Object.hasOwn(SWITCHES, key) || Object.hasOwn(FILES, key);
 
 export const isSslMode = (value: string): boolean => Object.hasOwn(SSL_MODE, plainWord(value));
 
-/** @throws LockOptionsError for an unknown value or a contradiction */
 export function readTls(all: readonly UrlParameter[], refuse: Refuse): UrlTls {
   const parameters = all.filter(({ key }) => isTlsKey(key));
   const demands = parameters.map((parameter) => ({ name: parameter.name, mode: modeOf(parameter, refuse) }));
@@ -70,11 +67,8 @@ export function readTls(all: readonly UrlParameter[], refuse: Refuse): UrlTls {
 }
 
 /**
- * Returns the options of `tls.connect()`, except for the check of the host name. Where the URL and `given` differ on
- * the check of the certificate, it is made. As in libpq and the MySQL clients, `require` checks only with a CA.
- *
- * @param given the driver's option `ssl`
- * @throws LockOptionsError if a file cannot be read
+ * Returns the options of `tls.connect()`, except for the host name check. The certificate is checked if the URL or the
+ * driver's `given` options ask for it. As in libpq and the MySQL clients, `require` checks only with a CA.
  */
 export function tlsOptions({ mode, files }: UrlTls, given: Readonly<Record<string, unknown>> | undefined): object {
   const hasCa = files.some(({ option }) => option === 'ca');
