@@ -4,36 +4,26 @@ import { chunksOf } from '../../utils/in-chunks.js';
 import type { BlockedKeys } from './blocked-keys.js';
 
 const MAX_BATCH_SIZE = 128;
-/**
- * A batch that one key has failed is split into this many parts. Each level of splitting costs a round trip and a lock
- * timeout.
- */
+/** The number of parts into which a failed batch is split. Each level costs a round trip and a lock timeout. */
 const SPLIT_PARTS = 12;
 
-/** Thrown in place of the results of a batch that has changed nothing. Each of its calls is then sent alone. */
+/** Thrown for a batch that has changed nothing. Each of its calls is then sent alone. */
 export class BatchDeclined extends LockStoreError {
   constructor() {
     super('The calls of this batch must be sent alone');
   }
 }
 
-/**
- * An operation on one row, which some servers can also do for many rows in one statement. `Run` is what sends a
- * statement on a connection.
- */
+/** An operation on one row or, on some servers, on many. `Run` sends a statement on a connection. */
 interface BatchOperation<Call, Result, Run> {
-  /** Calls `work` when a connection is free. @param alone the call, if the statement is for only one */
+  /** Calls `work` when a connection is free. `alone` is the call, if there is only one. */
   use<T>(work: (run: Run) => Promise<T>, alone: Call | undefined): Promise<T>;
   /** Returns the signal that drops a call before it is sent. */
   signalOf?(call: Call): AbortSignal | undefined;
-  /** Sends a single call. It may wait for its row. */
   one(run: Run, call: Call): Promise<Result>;
   readonly many?:
     | {
-        /**
-         * Sends calls for distinct keys. Returns their results in order, with `undefined` for a call that was skipped
-         * and must be sent alone.
-         */
+        /** Sends calls for distinct keys. A call whose result is `undefined` was skipped, and is then sent alone. */
         send(run: Run, calls: readonly Call[]): Promise<readonly (Result | undefined)[]>;
         /** Whether the statement was rolled back for a reason that may concern only one of its keys. */
         isKeyError?(error: unknown): boolean;
@@ -47,7 +37,6 @@ interface Pending<Call, Result> {
   readonly reject: (error: unknown) => void;
 }
 
-/** The calls of one statement, by key. */
 type Batch<Call, Result> = Map<string, Pending<Call, Result>>;
 
 /**
@@ -57,7 +46,6 @@ type Batch<Call, Result> = Map<string, Pending<Call, Result>>;
  * loop's turn has ended and a connection is free.
  */
 export class Batcher<Call extends { readonly key: string }, Result, Run> {
-  /** The batch that still accepts calls. */
   #open: Batch<Call, Result> | undefined;
   #inFlight = 0;
 
@@ -92,7 +80,7 @@ export class Batcher<Call extends { readonly key: string }, Result, Run> {
     void this.#send(new Map(calls.map((pending) => [pending.call.key, pending])), alone);
   }
 
-  /** Settles every call of a batch. Never rejects. */
+  /** Never rejects. */
   async #send(batch: Batch<Call, Result>, alone?: Call): Promise<void> {
     this.#inFlight += 1;
     try {

@@ -1,4 +1,3 @@
-/** How long a key counts as blocked after its last failure. */
 const BLOCKED_FOR_MS = 10_000;
 
 /**
@@ -12,7 +11,6 @@ export class BlockedKeys {
     return this.#until.size > 0 && performance.now() < (this.#until.get(key) ?? 0);
   }
 
-  /** Records the outcome of a statement that may wait for the key's row. */
   async track<T>(key: string, write: Promise<T>): Promise<T> {
     try {
       const result = await write;

@@ -2,12 +2,12 @@ import { LockOptionsError } from '../../core/errors/index.js';
 import { rules, type RulesFor } from '../../core/options/index.js';
 import { isDevelopment } from '../../utils/environment.js';
 
-/** The option of every store whose server can be set up to forget what it has granted. */
+/** The option of every store whose server can be configured to lose data. */
 export interface DataLossOptions {
   /**
-   * Whether to open on a server that is set up to lose locks or records, such as a Redis that evicts keys, or that
-   * hides whether it is. A lock can then be granted twice, and a completed call can run again. Without it, the store
-   * opens on such a server only if `NODE_ENV` is `development` or `test`, with a warning.
+   * Whether to open on a server that may lose locks or records, such as a Redis that evicts keys or hides its settings.
+   * A lock can then be granted twice, and a completed call can run again. Without this option, such a server is
+   * accepted only if `NODE_ENV` is `development` or `test`.
    * @default false
    */
   readonly allowDataLoss?: boolean | undefined;
@@ -17,7 +17,6 @@ export const DATA_LOSS_RULES = {
   allowDataLoss: rules.withDefault(false, rules.bool),
 } satisfies RulesFor<DataLossOptions>;
 
-/** What follows when a server loses what a store keeps on it. */
 export const EFFECT_OF_LOSS = {
   locks: 'a held lock can be granted again',
   records: 'a completed call can run again',
@@ -26,9 +25,9 @@ export const EFFECT_OF_LOSS = {
 
 /** A configuration under which a crash of the server loses recent writes. */
 export interface LossySetting {
-  /** What the server has, such as `fsync = off`. */
+  /** Such as `fsync = off`. */
   readonly setting: string;
-  /** The change that prevents the loss, as a sentence without its full stop. */
+  /** A sentence without its full stop. */
   readonly fix: string;
 }
 
@@ -39,11 +38,8 @@ export function crashRisk(server: string, keeps: keyof typeof EFFECT_OF_LOSS, { 
 }
 
 /**
- * Applies the rule for unsafe servers, and returns the warnings to log.
- *
- * @param risks for each setting that can lose locks or records: what follows from it, and its fix, in full sentences
- * @param callSite the name of the store's factory
- * @throws LockOptionsError if there is a risk that is not accepted
+ * Refuses a server with `risks`, unless they are accepted. Returns the warnings to log.
+ * @param risks the effect and the fix of each unsafe setting, in full sentences
  */
 export function checkRisks(
   risks: readonly string[],
@@ -56,12 +52,7 @@ export function checkRisks(
   return risks.map((risk) => `${risk} This is accepted only because NODE_ENV is ${process.env['NODE_ENV']}.`);
 }
 
-/**
- * Refuses a set-up that is safe only on a developer's machine or in a test.
- *
- * @param reason the start of the sentence that names `option`, the way past the refusal
- * @throws LockOptionsError
- */
+/** Refuses a set-up outside development and tests. `reason` begins the sentence that suggests `option`. */
 export function refuseUnlessDevelopment(callSite: string, problem: string, reason: string, option: string): void {
   if (isDevelopment()) return;
   throw new LockOptionsError(

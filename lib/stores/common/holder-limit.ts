@@ -1,9 +1,6 @@
 /**
- * The admission rule of all lock modes: a key may have no more holders than the limit of each of them allows, and
- * shared holders admit only each other. Redis applies it in Lua.
- *
- * @param limits the limit of each request, in queue order
- * @returns how many requests at the front of the queue hold the key together
+ * Returns how many requests at the front of a queue hold the key together, given the limit of each. No holder's limit
+ * may be exceeded, and shared holders admit only each other. Redis has the same rule in Lua.
  */
 export function holdersIn(limits: readonly number[]): number {
   let smallest = Infinity;
@@ -14,15 +11,13 @@ export function holdersIn(limits: readonly number[]): number {
   return firstBlocked < 0 ? limits.length : firstBlocked;
 }
 
-/** Whether a request with `limit` can join the current holders. */
 export function hasRoom(holders: readonly { readonly limit: number }[], limit: number): boolean {
   return holdersIn([...holders.map((holder) => holder.limit), limit]) > holders.length;
 }
 
 /**
- * Returns the entries ahead of a request with `limit`, at least one of which must leave before it can be admitted;
- * empty if it is admitted. Only the nearest entries that suffice to block it are returned, so that a release wakes few
- * waiters.
+ * Returns the entries ahead of a request, one of which must leave before it is admitted. Only the nearest that suffice
+ * to block it are returned, so that a release wakes few waiters.
  */
 export function blockersOf<T extends { readonly limit: number }>(ahead: readonly T[], limit: number): T[] {
   let smallest = limit;

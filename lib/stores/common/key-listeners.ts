@@ -1,6 +1,5 @@
 import { EventEmitter } from 'node:events';
 
-/** A registry of listeners by key. */
 export class KeyListeners {
   readonly #events = new EventEmitter().setMaxListeners(0);
 

@@ -1,9 +1,7 @@
 import { leaseDeadline, type RenewOutcome, type RenewRequest, type StoreHold } from '../../core/contract/index.js';
 import { inChunks } from '../../utils/in-chunks.js';
 
-/**
- * Releases a store's locks. Holds share this object instead of each having a closure, because there may be thousands.
- */
+/** Shared by a store's holds, because a closure for each of thousands would cost memory. */
 export interface Releaser {
   release(key: string, owner: string): Promise<boolean>;
 }
@@ -31,11 +29,10 @@ export class SharedHold extends LeaseHold {}
 
 export const isShared = ({ hold }: RenewRequest): boolean => hold instanceof SharedHold;
 
-/** The lease that an acquisition or a renewal requests. */
 export interface LeaseRequest {
   readonly key: string;
   readonly owner: string;
-  /** The lease duration, in ms. */
+  /** In ms. */
   readonly ttl: number;
 }
 
@@ -43,10 +40,7 @@ export function leasesOf(requests: readonly RenewRequest[]): LeaseRequest[] {
   return requests.map(({ hold: { key, owner }, ttl }) => ({ key, owner, ttl }));
 }
 
-/**
- * Renews leases in chunks of at most `size`. `send` returns when the request was sent, and whether each lease was
- * extended.
- */
+/** Renews leases in chunks. `send` returns when the request was sent, and whether each lease was extended. */
 export function renewLeases(
   requests: readonly RenewRequest[],
   size: number,
@@ -67,7 +61,7 @@ export function renewLeases(
   });
 }
 
-/** Updates a hold's `validUntil` after a successful renewal that was sent at `start`. */
+/** Records a successful renewal that was sent at `start`. */
 export function extend(hold: StoreHold, start: number, ttl: number): void {
   if (!(hold instanceof LeaseHold)) return;
   hold.validUntil = leaseDeadline(start, ttl);

@@ -2,7 +2,6 @@ import type { RetryListener } from '../../core/contract/index.js';
 import type { LockStoreError } from '../../core/errors/index.js';
 import { asOpenError, closedError, notOpenError } from './store-errors.js';
 
-/** The context of an attempt to open a store. */
 export interface Opening {
   /** Aborted when the store is closed. The attempt must then fail immediately. */
   readonly signal: AbortSignal;
@@ -10,12 +9,10 @@ export interface Opening {
 }
 
 interface LifecycleSteps<T> {
-  /** The store's name. */
   readonly name: string;
   open(opening: Opening): Promise<T>;
-  /** Closes what `open()` has returned. */
   close?(resources: T, closed: LockStoreError): Promise<void>;
-  /** Closes what exists even if the store has never opened, such as a pool that outlives failed attempts. Runs last. */
+  /** Closes what exists even if the store never opened, such as a pool. Runs last. */
   dispose?(closed: LockStoreError): Promise<void>;
 }
 
@@ -29,24 +26,21 @@ export class Lifecycle<T> {
 
   constructor(private readonly steps: LifecycleSteps<T>) {}
 
-  /** The resources, or `undefined` until the store is open. They remain readable after `close()`. */
+  /** The resources, which remain readable after `close()`. */
   get current(): T | undefined {
     return this.#opened?.resources;
   }
 
-  /** Aborted when the store is closed, with the error for later calls. */
   get signal(): AbortSignal {
     return this.#closed.signal;
   }
 
-  /** @throws LockStoreError if the store is closed or not open yet */
   get(): T {
     if (this.#closing) throw closedError(this.steps.name);
     if (this.#opened === undefined) throw notOpenError(this.steps.name);
     return this.#opened.resources;
   }
 
-  /** Runs `work` with the resources. Rejects if the store is closed or not open yet. */
   use<R>(work: (resources: T) => Promise<R>): Promise<R> {
     return Promise.try(() => work(this.get()));
   }

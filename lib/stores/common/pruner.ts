@@ -7,10 +7,10 @@ const MIN_ADDITIONS = 256;
 export class Pruner {
   #additionsLeft = MIN_ADDITIONS;
 
-  /** @param prune removes the expired entries, and returns the number of the others */
+  /** @param prune removes the expired entries, and returns how many remain */
   constructor(private readonly prune: () => number) {}
 
-  /** Must be called before an entry is added, which might look expired until it is complete. */
+  /** Must precede the addition, because an incomplete entry can look expired. */
   beforeAddition(): void {
     this.#additionsLeft -= 1;
     if (this.#additionsLeft === 0) this.#additionsLeft = Math.max(MIN_ADDITIONS, this.prune());

@@ -1,6 +1,5 @@
 import { codeOf, detailOf, isLockError, isRetryable, LockStoreError } from '../../core/errors/index.js';
 
-/** Creates the error for calls that are made, or still waiting, after a store has been closed. */
 export function closedError(name: string): LockStoreError {
   return new LockStoreError(`the ${name} store is closed`, { retryable: false });
 }
@@ -10,8 +9,8 @@ export function notOpenError(name: string): LockStoreError {
 }
 
 /**
- * Marks the error of a start-up as not retryable if Node.js has refused an option: a file that cannot be read, a value
- * of the wrong type, or a malformed key or certificate. Clients use these only when they connect.
+ * Marks a start-up error as not retryable if Node.js has refused an option, such as an unreadable file or a malformed
+ * certificate. Clients use these only when they connect.
  */
 export function asOpenError(error: unknown): unknown {
   if (!(error instanceof LockStoreError)) return error;
@@ -25,7 +24,7 @@ export function asOpenError(error: unknown): unknown {
 /** Marks the error of an acquisition that has written nothing, and so needs no clean-up. */
 export function asUnsent(error: unknown): unknown {
   if (isLockError(error) && !(error instanceof LockStoreError)) return error;
-  // A copy, because other calls of a batch or a queue may have received the same error.
+  // A copy, because the calls of a batch or a queue can share one error.
   const cause = error instanceof LockStoreError ? error.cause : error;
   return new LockStoreError(detailOf(error), { cause, retryable: isRetryable(error), unsent: true });
 }

@@ -1,29 +1,26 @@
 import type { LockOptionsError } from '../../core/errors/index.js';
 
-/** Creates the error for a URL from the rest of a sentence that begins with the name of its option. */
+/** Creates the error for a URL. `problem` follows the option's name in the message. */
 export type Refuse = (problem: string) => LockOptionsError;
 
 export interface UrlParameter {
   readonly name: string;
-  /** The {@link plainWord} of the name. */
   readonly key: string;
   readonly value: string;
   /** `name=value`, as it was written. Drivers differ in how they decode it. */
   readonly text: string;
-  /** How a message refers to a parameter that is not known. */
+  /** The parameter's name in messages, or its position if the name may be part of a secret. */
   readonly label: string;
 }
 
-/** Removes the differences between spellings such as `ssl-mode`, `ssl_mode` and `sslMode`. */
+/** Normalizes spellings such as `ssl-mode`, `ssl_mode` and `sslMode`. */
 export function plainWord(text: string): string {
   return text.toLowerCase().replaceAll(/[\s_-]/g, '');
 }
 
 /**
- * Splits a URL into its parameters and what precedes them.
- *
- * @throws LockOptionsError if a wrong separator would hide a parameter from the driver. It could ask for TLS, or be a
- *   password that messages would show as part of the address.
+ * Splits a URL into its base and its parameters. Refuses a wrong separator, which would hide a parameter from the
+ * driver: it could ask for TLS, or be a password that messages would show as part of the address.
  */
 export function splitUrl(url: string, refuse: Refuse): { base: string; parameters: UrlParameter[] } {
   const [, base = '', query = ''] = /^([^?]*)\??(.*)$/s.exec(url) ?? [];

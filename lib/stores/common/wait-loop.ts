@@ -2,26 +2,23 @@ import type { AcquireRequest, AcquireResult, HolderInfo, StoreHold } from '../..
 import { jitter } from '../../utils/backoff.js';
 import { WakeSignal } from '../../utils/wake-signal.js';
 
-/** The key is held. The waiter retries when it is notified, or after `retryIn` ms at the latest. */
+/** A refusal. The waiter retries when it is notified, or after `retryIn` ms. */
 export interface Contention {
   readonly holder: HolderInfo | undefined;
   readonly retryIn: number;
 }
 
-/** One attempt to acquire the key. A rejection ends the loop. */
 export type Attempt = () => Promise<StoreHold | Contention>;
 
-/** The waiters of one process, registered so that the store can wake them. A polling store never does. */
+/** The waiters of one process, registered so that the store can wake them. */
 export interface Waiters {
   add(request: AcquireRequest, wakeSignal: WakeSignal): void;
-  /** @param failed whether the wait ended with an error */
   delete(request: AcquireRequest, wakeSignal: WakeSignal, failed: boolean): void;
 }
 
 /**
- * Retries until the key is granted, sleeping until a wake-up or the next poll. Rejects when the request is aborted.
- * @param refused the result of the first attempt, if the caller has already made it
- * @param wakeSignal the signal of that attempt, which may already have been notified
+ * Retries until the key is granted, sleeping until a wake-up or the next poll. A caller that has already made the first
+ * attempt passes its result as `refused`, and its `wakeSignal`, which may have been notified.
  */
 export async function waitLoop(
   request: AcquireRequest,
@@ -46,10 +43,7 @@ export async function waitLoop(
   }
 }
 
-/**
- * Returns the delay in ms until the next poll: just after the holder's lease expires, or after `pollInterval` in case a
- * wake-up is lost.
- */
+/** Returns the ms until just after the holder's lease expires, or `pollInterval` in case a wake-up is lost. */
 export function untilNextPoll(pollInterval: number, remaining = Infinity): number {
   return Math.min(jitter(pollInterval), remaining + 1 + Math.random() * 10);
 }

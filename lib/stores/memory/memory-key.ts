@@ -14,7 +14,6 @@ interface Holder {
   readonly label: string;
   readonly since: number;
   readonly fence: bigint;
-  /** The maximum number of holders, including this one. */
   readonly limit: number;
   expiresAt: number;
 }
@@ -38,18 +37,16 @@ export class MemoryKey {
     private readonly onEmpty: () => void,
   ) {}
 
-  /** Returns the owner's hold, unless it has expired. */
   holdOf(owner: string): Holder | undefined {
     for (const holder of this.#live()) if (holder.owner === owner) return holder;
     return undefined;
   }
 
-  /** Whether a request can be granted now: its owner already holds the key, or the queue is empty and there is room. */
   grantable({ owner, mode }: AcquireRequest): boolean {
     return this.holdOf(owner) !== undefined || (this.#queue.length === 0 && hasRoom(this.#live(), mode.limit));
   }
 
-  /** Adds a holder, or extends the owner's existing hold. Returns that hold. */
+  /** Adds a holder, or extends the owner's existing hold. */
   grantTo(holder: Holder): Holder {
     const held = this.holdOf(holder.owner);
     // push() would over-allocate for each of thousands of keys, and concat() is slow for the usual single holder.
@@ -58,7 +55,6 @@ export class MemoryKey {
     return held ?? holder;
   }
 
-  /** Sets the expiry of the owner's lease. Returns `false` if it has none. */
   renew(owner: string, expiresAt: number): boolean {
     const holder = this.holdOf(owner);
     if (holder === undefined) return false;
@@ -112,7 +108,6 @@ export class MemoryKey {
     }
   }
 
-  /** Returns the holder that is reported to a refused or waiting caller. */
   holder(): HolderInfo | undefined {
     const [first] = this.#live();
     return first && { label: first.label, remaining: first.expiresAt - this.clock.now() };

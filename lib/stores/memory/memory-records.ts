@@ -13,8 +13,7 @@ import { acquired, recordState, type LiveRecord } from '../common/records.js';
 /** The options of {@link memoryRecords}. */
 export interface MemoryRecordsOptions {
   /**
-   * Declares that the application always runs as one process. Without it, the store opens only if `NODE_ENV` is
-   * `development` or `test`.
+   * Whether the application always runs as one process. Required unless `NODE_ENV` is `development` or `test`.
    * @default false
    */
   readonly singleProcess?: boolean;
@@ -23,7 +22,7 @@ export interface MemoryRecordsOptions {
 }
 
 interface Entry {
-  /** The owner of the call in flight; `undefined` once it has completed. */
+  /** `undefined` once the call has completed. */
   readonly owner: string | undefined;
   readonly fingerprint: string;
   /** Stored as JSON, so that callers cannot mutate it. */
@@ -39,8 +38,7 @@ const RULES = {
 const SWEEP_LIMIT = 10;
 
 /**
- * Creates a store that keeps idempotency records in this process's memory. It opens only if `singleProcess` is set, or
- * `NODE_ENV` is `development` or `test`.
+ * Creates a store that keeps idempotency records in this process's memory. In production, it needs `singleProcess`.
  * @throws LockOptionsError if an option is unknown or invalid
  */
 export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
@@ -52,7 +50,7 @@ export function memoryRecords(options: MemoryRecordsOptions = {}): RecordStore {
   return new MemoryRecords(singleProcess, clock);
 }
 
-/** Like `MemoryStore`, it has no `Lifecycle`, because it must be usable again after `close()`. */
+/** Like `MemoryStore`, it must be usable again after `close()`. */
 class MemoryRecords implements RecordStore {
   readonly name = 'memory';
   readonly #entries = new Map<string, Entry>();

@@ -33,8 +33,8 @@ export interface MemoryStoreOptions {
    */
   readonly clock?: Clock;
   /**
-   * Declares that the application always runs as one process. Without it, the store opens only if `NODE_ENV` is
-   * `development` or `test`, because each instance would have its own locks.
+   * Whether the application always runs as one process. Required unless `NODE_ENV` is `development` or `test`, because
+   * each instance would have its own locks.
    * @default false
    */
   readonly singleProcess?: boolean;
@@ -47,11 +47,9 @@ const RULES = {
 } satisfies RulesFor<MemoryStoreOptions>;
 
 /**
- * Creates a store that keeps locks in memory. They exclude only callers in the same thread of the same process. It
- * opens only if `singleProcess` is set, or `NODE_ENV` is `development` or `test`.
+ * Creates a store that keeps locks in the memory of one thread. In production, it needs `singleProcess`.
  *
- * Locks queue, expire and can be lost as they do on a server. Modules that share one store contend with each other, as
- * separate processes would.
+ * Locks queue and expire as on a server, and modules that share the store contend as separate processes would.
  *
  * @throws LockOptionsError if an option is unknown or invalid
  */
@@ -60,14 +58,8 @@ export function memoryStore(options?: MemoryStoreOptions): LockStore {
 }
 
 /**
- * Keeps locks in the memory of one thread. It serves tests and single instances, and is the reference for the other
- * stores.
- *
- * Leases expire, holders lose their keys and waiters queue exactly as they would on a server. Engines that share one
- * `memoryStore()` contend with one another as processes do.
- *
- * It has no `Lifecycle`, whose `close()` is final. Applications share this object instead of duplicating it, so that
- * they contend, and one that starts after the last has closed it must find it empty and usable.
+ * The reference implementation of a lock store. It has no `Lifecycle`, whose `close()` is final: applications share
+ * this object, and one that starts after another has closed it must find it usable.
  */
 export class MemoryStore implements LockStore {
   readonly name = 'memory';
@@ -147,7 +139,7 @@ export class MemoryStore implements LockStore {
     return this.inspectSync(key);
   }
 
-  /** A synchronous {@link inspect}, for tests that check a key in the middle of a synchronous call. */
+  /** A synchronous {@link inspect}, for tests. */
   inspectSync(key: string): StoreInspection | undefined {
     return this.#keys.get(key)?.inspect();
   }
