@@ -25,7 +25,7 @@ interface Attempt {
   readonly onSend: () => void;
 }
 
-/** Sends the concurrent acquisitions of locks together, and also their releases. */
+/** Batches concurrent acquisitions and releases of locks. */
 export class LeaseBatches<T extends Document> {
   readonly #acquisitions: Batcher<Attempt, Decision<T>, void>;
   readonly #releases: Batcher<Release, boolean, void>;
@@ -52,7 +52,6 @@ export class LeaseBatches<T extends Document> {
     });
   }
 
-  /** @param signal drops the acquisition if it has not been sent yet */
   acquire(acquisition: Acquisition, signal: AbortSignal): Promise<Decision<T>> {
     return trackingUnsent((onSend) => this.#acquisitions.run({ key: acquisition.key, acquisition, signal, onSend }));
   }
@@ -70,7 +69,7 @@ export class LeaseBatches<T extends Document> {
       const decisionOf = new Map(batch.map((attempt, index) => [attempt, decisions[index]]));
       return attempts.map((attempt) => decisionOf.get(attempt));
     } catch (error) {
-      // Alone, only the keys that the server refuses fail. The others are granted again, with the same tokens.
+      // Sent alone, only the refused keys fail. The others are granted again, with the same tokens.
       if (hasWriteErrors(error)) return [];
       throw error;
     }

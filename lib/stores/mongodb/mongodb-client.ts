@@ -20,7 +20,7 @@ const mongoose = optionalPackage(
       return rethrow(error);
     }
   },
-  // Without this, the empty stub that Vite 6 bundles for a missing package would count as a broken installation.
+  // Otherwise Vite 6's empty stub for a missing package would count as a broken installation.
   { version: '7', exports: 'mongo' },
 );
 
@@ -32,12 +32,11 @@ const driver = optionalPackage('mongodb', 'MongoClient', async (rethrow) => {
   }
 });
 
-/** The wire version of MongoDB 5.0. Unlike `buildInfo`, `hello` is also allowed by the strict Stable API. */
+/** MongoDB 5.0. Unlike `buildInfo`, `hello` is allowed by the strict Stable API. */
 const MIN_WIRE_VERSION = 13;
 const WIRE_VERSION_7_0 = 21;
 const INDEX_OPTIONS_CONFLICT = 85;
 
-/** The options that apply unless `url` or `options` has them. */
 const DEFAULTS = {
   // The driver's 100 would all be opened at once when the server stalls, in every process.
   maxPoolSize: 20,
@@ -45,7 +44,6 @@ const DEFAULTS = {
   maxIdleTimeMS: 60_000,
 };
 
-/** The options that apply whatever `url` and `options` say. */
 const OVERRIDES = {
   // The engine retries, and has to know whether a failed request was sent.
   retryWrites: false,
@@ -53,7 +51,6 @@ const OVERRIDES = {
   minPoolSize: 0,
   // If it is set, the driver ignores the other timeouts.
   timeoutMS: undefined,
-  // The driver's defaults for decoding a reply.
   raw: false,
   fieldsAsRaw: {},
   promoteValues: true,
@@ -65,18 +62,13 @@ const URL_ADVICE =
   "Its message is not shown, because it can quote a password. In a password or a value, write %40 for '@', %3A for ':' and %26 for '&'";
 const PARAMETER_ADVICE = `Check its name and its value. For TLS, write tls=true. ${URL_ADVICE}`;
 
-/** An open client, and the store's collection. */
 export interface Connection<T extends Document> {
   readonly client: MongoClient;
-  /** Returns the collection with the write concern that the server needs at present. */
+  /** Returns the collection with the write concern that the server currently needs. */
   readonly collection: () => Collection<T>;
 }
 
-/**
- * Connects, and creates the collection with its TTL index on `sweepAt`.
- *
- * @param probe runs the store's own commands, so that a missing right or feature is found at start-up
- */
+/** Connects, and creates the collection. `probe` runs the store's commands, to find a missing right or feature. */
 export async function connect<T extends Document>(
   settings: MongodbSettings,
   { signal, onRetry }: Opening,
@@ -89,7 +81,7 @@ export async function connect<T extends Document>(
     onRetry(startUpError(failure, settings), { tentative: !isEveryServerDown }),
   );
   const database = client.db(settings.database);
-  // These replace the settings of the client, which has read them from the application's connection string.
+  // These override the settings from the application's connection string.
   const collectionWith = (writeConcern: WriteConcernSettings) =>
     database.collection<T>(settings.collection, {
       writeConcern,
@@ -132,19 +124,19 @@ export async function connect<T extends Document>(
 }
 
 /**
- * Returns the time in ms after which the server ends a command. It is shorter than the client's timeout, so that
- * blocked commands do not accumulate on the server, each with a connection that the client has already replaced.
+ * Returns the server's timeout for a command, in ms. It is shorter than the client's, so that blocked commands do not
+ * accumulate on connections that the client has already replaced.
  */
 export function serverTimeoutOf({ commandTimeout }: MongodbSettings): number {
   return Math.ceil(commandTimeout * 0.9);
 }
 
 /**
- * Prefers the driver of Mongoose, with which the application itself connects. A `mongodb` beside it can be another
- * version, which a development dependency such as `mongodb-memory-server` has brought and production lacks.
+ * Prefers the driver of Mongoose. A `mongodb` beside it may come from a development dependency, such as
+ * `mongodb-memory-server`, and be missing in production.
  */
 async function loadDriver(callSite: string): Promise<Driver> {
-  // Version 5 has removed this export, and has added none that would identify it.
+  // Version 5 can be told from 4 only by the lack of this export.
   const isSupported = (mongodb: Driver): boolean => !('ObjectID' in mongodb);
   const advice = 'url needs the MongoDB driver. Install mongodb 5 or later, or mongoose 7 or later, which brings it.';
   const found = await findPackage(callSite, [mongoose], advice);
@@ -182,14 +174,14 @@ async function createClient(settings: MongodbSettings): Promise<MongoClient> {
       base,
       some.map(({ text }) => text),
     );
-  // `timeoutMS` is also removed from the URL, because an option that is undefined does not override it.
+  // An undefined `timeoutMS` in the options does not override that of the URL.
   const kept = parameters.filter(({ key }) => key !== 'timeoutms');
   const client = clientOrRefusal(urlWith(kept));
   if (typeof client !== 'string') return client;
   // The driver can quote any part of the URL, so its message is shown only if another URL gives the same one.
   if (client === clientOrRefusal('mongodb://localhost'))
     throw optionError(callSite, `the driver refuses url or options: ${client}`);
-  // A client that has not connected holds nothing.
+  // An unconnected client needs no closing.
   const accepted = (count: number): boolean => typeof clientOrRefusal(urlWith(kept.slice(0, count))) !== 'string';
   const culprit = kept.findLast((_, index) => accepted(index));
   throw optionError(
@@ -209,12 +201,12 @@ async function requireCollection(database: Db, { callSite, address, collection }
   );
 }
 
-/** Checks the server's version, and creates the TTL index, which also creates the collection. */
+/** Creating the TTL index also creates the collection. */
 async function setUpCollection(database: Db, settings: MongodbSettings): Promise<void> {
   const { maxWireVersion, setName } = await database.command({ hello: 1 });
   if (!(maxWireVersion >= MIN_WIRE_VERSION)) throw unsupportedError('it is older than MongoDB 5.0', settings);
   try {
-    // As a command, because the signature of createIndex() differs between versions of the driver.
+    // The signature of createIndex() differs between versions of the driver.
     await database.command({
       createIndexes: settings.collection,
       indexes: [{ name: 'sweepAt_1', key: { sweepAt: 1 }, expireAfterSeconds: 0 }],

@@ -1,14 +1,13 @@
 import { detailOf, LockStoreError } from '../../core/errors/index.js';
 import type { MongodbSettings } from './mongodb-options.js';
 
-// The codes are listed at https://www.mongodb.com/docs/manual/reference/error-codes/
+// https://www.mongodb.com/docs/manual/reference/error-codes/
 const AUTHENTICATION_FAILED = 18;
 const UNAUTHORIZED = Object.values({
   Unauthorized: 13,
   // The shared tiers of Atlas refuse a login or a command with it.
   AtlasError: 8_000,
 });
-/** The server lacks a feature. */
 const UNSUPPORTED = Object.values({
   CommandNotFound: 59,
   CommandNotSupported: 115,
@@ -19,7 +18,6 @@ const UNSUPPORTED = Object.values({
   UndefinedVariable: 17_276,
   UnrecognizedPipelineStage: 40_324,
 });
-/** The options, the database or the collection do not suit the store. */
 const MISCONFIGURED = Object.values({
   BadValue: 2,
   FailedToParse: 9,
@@ -39,19 +37,17 @@ const MISCONFIGURED = Object.values({
 /** Errors that occur before the driver has a connection. With `retryWrites` off, the command was then never sent. */
 const UNSENT = ['MongoServerSelectionError', 'MongoWaitQueueTimeoutError', 'MongoPoolClearedError'];
 
-/** Returns the code of an error with which the server has replied, or `undefined` if there was no reply. */
 export function serverCodeOf(error: unknown): number | undefined {
   const { code } = Object(error) as { readonly code?: unknown };
   return typeof code === 'number' ? code : undefined;
 }
 
-/** Whether the result of {@link commandError} says that the server has refused single writes of a bulk. */
+/** Whether the server has refused single writes of a bulk. `error` comes from {@link commandError}. */
 export function hasWriteErrors(error: unknown): boolean {
   const { writeErrors } = Object((Object(error) as Partial<Error>).cause) as { readonly writeErrors?: unknown };
   return Array.isArray(writeErrors) && writeErrors.length > 0;
 }
 
-/** Converts the error of a command. */
 export function commandError(cause: unknown, settings: MongodbSettings): LockStoreError {
   const { database } = settings;
   const code = serverCodeOf(cause) ?? 0;
@@ -66,10 +62,7 @@ export function commandError(cause: unknown, settings: MongodbSettings): LockSto
   });
 }
 
-/**
- * Converts an error at start-up, where the store's own commands test the server and the collection. Any error that is
- * not listed, such as that of an election or of a database that is being dropped, is retryable.
- */
+/** Converts an error at start-up. Any that is not listed, such as that of an election, is retryable. */
 export function startUpError(cause: unknown, settings: MongodbSettings): LockStoreError {
   const code = serverCodeOf(cause) ?? 0;
   if (UNSUPPORTED.includes(code) || nameOf(cause) === 'MongoCompatibilityError')

@@ -15,66 +15,47 @@ import { splitUrl, type UrlParameter } from '../common/url-parameters.js';
 
 /**
  * The options of {@link mongodbStore} and {@link mongodbRecords}.
- *
  * @experimental It can change in any release.
  */
 export interface MongodbOptions {
   /**
-   * The `mongodb://` or `mongodb+srv://` connection string, such as the one that Mongoose is given. The store creates
-   * its own client from it, so locks do not wait behind your queries, and Mongoose may disconnect first at shutdown.
-   * `undefined` is refused, so that an unset variable is found at start-up.
+   * The `mongodb://` or `mongodb+srv://` connection string. The store creates its own client, so locks do not wait
+   * behind your queries. `undefined` is refused, so that an unset variable is found at start-up.
    */
   readonly url: string | URL | undefined;
   /** The name of the database. @default the database in `url` */
   readonly database?: string | undefined;
   /**
-   * The name of the collection, which is created if it is missing. Processes must use the same one to exclude each
-   * other.
-   *
-   * A TTL index on `sweepAt` deletes a document about ten minutes after it has expired. Mongoose's `autoIndex` and
-   * `syncIndexes()` do not touch the collection, because it has no model. If you drop the collection, all locks are
-   * lost, and no document is deleted until the next start has restored the index. Do not write its documents in your
-   * own transactions: an open one delays other keys too, by up to `commandTimeout`.
-   *
+   * The name of the collection. Processes share locks only in the same one. The start-up creates it, with a TTL index
+   * on `sweepAt` that deletes expired documents. Do not write to it in your own transactions: an open one delays other
+   * keys too.
    * @default 'distributed_lock' for locks, and 'idempotency_record' for records
    */
   readonly collection?: string | undefined;
   /**
-   * Further options of the driver's `MongoClient`, such as `tlsCAFile`, `auth` or `maxPoolSize`. The store does not see
-   * the options of Mongoose, so repeat `tls` here, or it connects without TLS. A certificate without `tls` is refused.
-   *
-   * `maxPoolSize` defaults to 20, and `maxIdleTimeMS` to 60,000. Two more connections monitor each server. Each
-   * connection serves one command at a time. In a burst, further calls queue in the process, newest first, for as long
-   * as their `wait` lasts. Renewals do not wait for them.
+   * Further options of the driver's `MongoClient`. The store does not see those of Mongoose, so repeat `tls` here, or
+   * it connects without TLS. `maxPoolSize` defaults to 20, and `maxIdleTimeMS` to 60,000.
    *
    * Here and in `url`, the store overrides read and write concerns, the read preference, retryable writes, timeouts,
-   * `minPoolSize` and the options for decoding BSON. A standalone server after 7.0 confirms a majority write before it
-   * is on disk. There the store writes with `{ w: 1, journal: true }` instead, which the in-memory storage engine
-   * refuses.
+   * `minPoolSize` and the options for decoding BSON.
    */
   readonly options?: object | undefined;
-  /**
-   * The timeout of one command, including the wait for the journal or a majority. That can take 2 s after a failover.
-   * @default '5s'
-   */
+  /** The timeout of one command, including its replication, which can take 2 s after a failover. @default '5s' */
   readonly commandTimeout?: Duration | undefined;
   /** The timeout for finding the primary, and for obtaining a connection to it. @default '4s' */
   readonly connectTimeout?: Duration | undefined;
 }
 
 export interface MongodbSettings {
-  /** The function that has received the options, for error messages. */
   readonly callSite: string;
   readonly url: string;
-  /** The parameters of `url`. */
   readonly parameters: readonly UrlParameter[];
   /** The hosts and the database, without credentials. */
   readonly address: string;
-  /** The address and the collection. */
   readonly description: string;
   readonly database: string;
   readonly collection: string;
-  /** Whether the start-up creates and tests the collection. Otherwise it must exist, and nothing is written. */
+  /** If false, the collection must exist, and the start-up writes nothing. */
   readonly createCollection: boolean;
   readonly options: Readonly<Record<string, unknown>>;
   readonly commandTimeout: number;
@@ -82,8 +63,8 @@ export interface MongodbSettings {
 }
 
 /**
- * The default lease. A frozen primary stops writes for up to 30 s, and a lease may be a third old by then. A standalone
- * server has it too: only a connection shows the topology, and a lease should not differ from that in production.
+ * A frozen primary stops writes for up to 30 s, and a lease may be a third old by then. A standalone server has the
+ * same default: only a connection shows the topology, and development should not differ from production.
  */
 export const DEFAULT_TTL_MS = 60_000;
 
@@ -96,7 +77,7 @@ const TLS_FILES = /^(tls(CA|CRL|CertificateKey)File|ssl(CA|CRL|Cert|Key)|ca|cert
 
 const EXAMPLE_URL = "'mongodb://user:password@host:27017/database'";
 
-/** One of these is a method of the `mongoose` module, a Mongoose connection, a `MongoClient` and a `Db`. */
+/** Methods that identify Mongoose, its connection, a `MongoClient` or a `Db`. */
 const CLIENT_METHODS = ['createConnection', 'collection', 'db'];
 
 const checkUrl = serverUrl({
@@ -123,7 +104,6 @@ const RULES = {
   connectTimeout: rules.durationOr(4_000),
 } satisfies RulesFor<MongodbOptions>;
 
-/** @throws LockOptionsError */
 export function readMongodbOptions(
   given: MongodbOptions,
   callSite: string,
@@ -160,7 +140,7 @@ export function readMongodbOptions(
   };
 }
 
-/** Refuses what the driver knows, but would ignore. It refuses an unknown parameter by itself. */
+/** Refuses options that the driver knows, but would ignore. */
 function refuseIgnored({ text, parameters }: MongodbUrl, options: MongodbSettings['options'], callSite: string): void {
   if (parameters.some(({ key }) => key === 'dbname')) {
     throw optionError(
@@ -179,7 +159,7 @@ function refuseIgnored({ text, parameters }: MongodbUrl, options: MongodbSetting
   throw optionError(callSite, `${forTls} is set, but the driver would connect in plain text. Add tls=true to url`);
 }
 
-/** Validates a connection string. Unlike a URL, it can list several hosts, so it is checked with each of them. */
+/** Unlike a URL, a connection string can list several hosts, so it is checked with each. */
 function readUrl(value: unknown, name: string, callSite: string): MongodbUrl {
   if (value === undefined) throw optionError(callSite, describeUndefinedAddress(name));
   const text = typeof value === 'string' ? value : checkUrl(value, name, callSite);

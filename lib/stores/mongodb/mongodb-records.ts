@@ -24,11 +24,8 @@ import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSe
 const DEFAULT_COLLECTION = 'idempotency_record';
 
 /**
- * Creates a store for idempotency records in MongoDB. Each record is one document, which a TTL index deletes about ten
- * minutes after it has expired. A process that waits for a call in flight polls.
- *
- * A call that replaces the expired lease of another sets the field `takenOverBy`, from which it learns to emit
- * `possibleDuplicate`.
+ * Creates a store for idempotency records in MongoDB. A record is deleted about ten minutes after it has expired. A
+ * process that waits for a call in flight polls.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  * @experimental It has not been run on Atlas, and can change in any release.
@@ -38,19 +35,19 @@ export function mongodbRecords(options: MongodbOptions): RecordStore {
   return duplicable(() => new MongodbRecords(settings));
 }
 
-/** Creates a store for the command line, where creating a missing collection would hide a typo. */
+/** For the command line, where creating a missing collection would hide a typo. */
 export function existingMongodbRecords(options: MongodbOptions): RecordStore {
   const settings = readMongodbOptions(options, 'mongodbRecords', DEFAULT_COLLECTION);
   return new MongodbRecords({ ...settings, createCollection: false });
 }
 
-/** A record, as it is read. It has an `owner` while its call is in flight, and a `response` afterwards. */
+/** A record has an `owner` while its call is in flight, and a `response` afterwards. */
 interface RecordDocument {
   readonly owner: string | null;
   readonly fingerprint: string;
   /** JSON, because BSON does not keep every value and property name. */
   readonly response: string | null;
-  /** The last owner that has replaced the expired lease of another. Other documents lack this field. */
+  /** The last owner that has replaced the expired lease of another. */
   readonly takenOverBy?: string;
 }
 
@@ -59,11 +56,10 @@ interface RenewalBatch {
   readonly outcomes: Promise<boolean[]>;
 }
 
-/** How long a renewal waits for others. */
 const BATCH_WINDOW_MS = 20;
 
 const hasType = (field: string, type: string): object => ({ $eq: [{ $type: field }, type] });
-/** Whether a document is an unexpired, completed record in the form that this release writes. */
+/** Matches only the form that this release writes. */
 const IS_COMPLETED = {
   $and: [IS_LIVE, hasType('$expiresAt', 'date'), hasType('$owner', 'null'), hasType('$response', 'string')],
 };
@@ -112,7 +108,7 @@ class MongodbRecords implements RecordStore {
     return this.#leases.update({ key, condition: isHeldBy(owner), fields: NO_LEASE });
   }
 
-  /** Sent in batches, because a command for each of thousands of calls in flight would let their leases expire. */
+  /** Batched, because a command for each of thousands of calls would let their leases expire. */
   async extend(key: string, owner: string, lockTtl: number): Promise<boolean> {
     const { leases, outcomes } = (this.#nextBatch ??= this.#startBatch());
     const index = leases.push({ key, owner, ttl: lockTtl }) - 1;

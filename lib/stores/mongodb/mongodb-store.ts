@@ -35,31 +35,14 @@ import { DEFAULT_TTL_MS, readMongodbOptions, type MongodbOptions, type MongodbSe
 const DEFAULT_COLLECTION = 'distributed_lock';
 
 /**
- * Creates a store that keeps locks in MongoDB, standalone or as a replica set. It uses the driver of Mongoose if that
- * is installed, and otherwise the package `mongodb`.
- *
- * A lock is a lease in the key's document. Writes go to the primary, and wait for a majority or, on a standalone
- * server, for the journal. Times are those of the server. Only exclusive locks are supported.
+ * Creates a store that keeps exclusive locks in MongoDB.
  *
  * Waiters poll every 10 to 250 ms, and so does an idle leader candidate. One poll a second is a write. A free key is
- * reserved for the process that has waited longest. However, a waiter that stalls for one to two seconds loses its
- * position, so the store does not promise `fifo`, and one that crashes can block a free key for as long.
+ * reserved for the longest waiter, which loses its position if it stalls or crashes for one to two seconds.
  *
- * From 8 concurrent acquisitions or releases on, up to 128 share one write and one read.
+ * Through `mongos`, a retry can reach a router that has lost its shard, so calls can fail although other routers work.
+ * The command-line tool needs only the role `read` to list and inspect locks.
  *
- * A fencing token is the larger of the key's last token plus one and the server's time in microseconds. The last token
- * is deleted with its document, so tokens decrease if the clock goes back by more than ten minutes.
- *
- * After an error of the server, a retry needs two writes, of which the first cancels the failed attempt. Through
- * `mongos`, each can go to a router that has lost its shard, so calls can fail although other routers work.
- *
- * The user needs the role `readWrite`. The command-line tool needs only `read` to list and inspect locks. The start-up
- * waits for up to `startupTimeout` while a primary is being elected or the database is being dropped.
- *
- * @example
- * ```ts
- * LockModule.forRoot({ store: mongodbStore({ url: process.env.MONGODB_URI }) })
- * ```
  * @throws LockOptionsError if an option is missing, unknown or out of range
  * @experimental It has not been run on Atlas, and can change in any release.
  */
@@ -68,27 +51,24 @@ export function mongodbStore(options: MongodbOptions): LockStore {
   return duplicable(() => new MongodbStore(settings));
 }
 
-/** Creates a store for the command line, where creating a missing collection would hide a typo. */
+/** For the command line, where creating a missing collection would hide a typo. */
 export function existingMongodbStore(options: MongodbOptions): LockStore {
   const settings = readMongodbOptions(options, 'mongodbStore', DEFAULT_COLLECTION);
   return new MongodbStore({ ...settings, createCollection: false });
 }
 
-/** The document of a key that has been granted at least once, as it is read. */
 interface LockDocument {
   readonly key: string;
   readonly owner: string;
   readonly label: string;
-  /** The token of the last grant. */
   readonly fence: number;
   readonly acquiredAt: Date;
   /** A date, unless the key is free or a later release holds it. */
   readonly expiresAt?: unknown;
-  /** The waiting processes, oldest first. An entry expires at `until`, unless its process polls again. */
+  /** Oldest first. An entry expires at `until`, unless its process polls again. */
   readonly waiters: readonly { readonly owner: string; readonly until: Date }[];
-  /** The server's time of the command. It is not stored. */
+  /** Computed by {@link PROJECTION}, as is `isLive`. */
   readonly now: Date;
-  /** Whether the key is held. It is not stored. */
   readonly isLive: boolean;
 }
 
@@ -100,8 +80,8 @@ const PROJECTION = {
 const POLL_MS = { min: 10, max: 250 };
 
 /**
- * The expiry of a waiter's entry: in one to two seconds, which is how long a crashed waiter can keep a free key from
- * the others. It is a whole second, so that most polls leave the document unchanged and are not replicated.
+ * A waiter's entry expires in one to two seconds, on a whole second, so that most polls leave the document unchanged
+ * and are not replicated.
  */
 const WAITER_EXPIRY = { $add: [{ $subtract: [NOW, { $millisecond: NOW }] }, 2_000] };
 
@@ -175,7 +155,7 @@ class MongodbStore implements LockStore {
       owner,
       ttl,
       grants: [[isHeldBy(from), newHolder(label)]],
-      // If the key had no document, the one that the upsert creates must be swept.
+      // A document that the upsert creates must be swept.
       otherwise: { sweepAt: { $ifNull: ['$sweepAt', NOW] } },
     });
     return acquired ? this.#holdOf(request, found, start) : undefined;
@@ -208,8 +188,8 @@ class MongodbStore implements LockStore {
 }
 
 /**
- * Grants a free key unless another process has waited longer. With polling alone, a busy process would take the key
- * again straight after its release, and the others would starve.
+ * Grants a free key unless another process has waited longer. Otherwise a busy process would retake the key straight
+ * after its release, and starve the others.
  */
 function acquisitionOf(request: LeaseRequest & Pick<AcquireRequest, 'label' | 'wait'>): Acquisition {
   const { key, owner, label, ttl, wait } = request;
@@ -264,10 +244,7 @@ function inspectionOf(found: LockDocument): StoreInspection | undefined {
   };
 }
 
-/**
- * Returns the delay in ms until a waiter polls again. A key that has been held for long is unlikely to be released
- * within the next few milliseconds, and a waiter far back in the queue is not next.
- */
+/** An old lock is unlikely to be released very soon, and a waiter far back in the queue is not next. */
 function pollDelay(age: number, position: number): number {
   return jitter(Math.min(Math.max(POLL_MS.min * (position + 1), age / 10), POLL_MS.max));
 }
