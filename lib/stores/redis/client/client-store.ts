@@ -2,11 +2,8 @@ import type { LockMode, RetryListener, StoreInspection } from '../../../core/con
 import type { LockStoreError } from '../../../core/errors/index.js';
 import { Lifecycle, type Opening } from '../../common/lifecycle.js';
 
-/** The resources that exist between a successful `open()` and `close()`. */
 export interface ClientResources {
-  /** The servers and the namespace of the locks. */
   readonly description: string;
-  /** Problems in the server's configuration that can cause locks to be lost. */
   readonly warnings: readonly string[];
   readonly locks: {
     inspect(key: string): Promise<StoreInspection | undefined>;
@@ -17,7 +14,6 @@ export interface ClientResources {
   close(reason: LockStoreError): Promise<void>;
 }
 
-/** What the resources report to the engine. */
 export interface StoreListener {
   readonly warn: (warning: string) => void;
   readonly onEviction: (key: string) => void;
@@ -67,7 +63,7 @@ export abstract class ClientStore<S extends ClientResources> {
   forceRelease(key: string, owner?: string): Promise<boolean> {
     return this.lifecycle.use(async (resources) => {
       const released = await resources.locks.forceRelease(key, owner);
-      // Also after `false`, which can be the reply to the retry of a request that has succeeded.
+      // Also after `false`, which can be the reply to a retried request that had succeeded.
       await resources.announceEviction(key);
       return released;
     });

@@ -4,14 +4,12 @@ import { flagsOf, integerOf, listOf, script, textOf } from './redis-script.js';
 const OUTBOX = 'outbox';
 
 /**
- * publish(channel, message, clustered) sends a notification, and never fails. It returns the number of subscribers, or
- * nil if that is unknown.
+ * publish() never fails, and returns the number of subscribers, or nil if that is unknown. with_outbox() must wrap
+ * every reply that can follow it.
  *
- * Some services that enforce hash slots refuse a script's channel unless it is in the slot of the keys. So if
- * `clustered` is '1', a refused message goes to an outbox, and the client publishes it after the reply. The client
- * sends PUBLISH in no other case, because a proxy without pub/sub may close the connection for it.
- *
- * with_outbox(reply) must wrap every reply that can follow a call of publish().
+ * Some services refuse a script's channel unless it is in the hash slot of the keys. If `clustered` is '1', a refused
+ * message therefore goes to an outbox, which the client publishes. The client sends PUBLISH in no other case, because a
+ * proxy without pub/sub may close the connection for it.
  */
 export const publishing = `
 local outbox
@@ -33,12 +31,11 @@ local function with_outbox(reply)
 end
 `;
 
-/** Returns the `clustered` argument of `publish()`. */
 export function clusteredArgument({ clustered }: { readonly clustered: boolean }): string {
   return clustered ? '1' : '0';
 }
 
-/** Passes the messages in a reply of `with_outbox()` to `publish`, and returns the script's own reply. */
+/** Publishes the outbox in a reply of `with_outbox()`, and returns the script's own reply. */
 export function drainOutbox(reply: unknown, publish: (channel: string, message: string) => void): unknown {
   if (!Array.isArray(reply) || String(reply[0]) !== OUTBOX) return reply;
   for (const entry of listOf(reply[2], 1)) {

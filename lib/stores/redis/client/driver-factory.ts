@@ -44,26 +44,20 @@ const installed: ClientPackages = {
   ),
 };
 
-/** The settings of a store's connections: the user's client, or what the store creates one from. */
+/** The user's client, or the settings from which the store creates one. */
 export type ClientSource<C extends RedisClient | RedisGroup> = { readonly client: C } | ClientSettings;
 
 interface OwnClientOptions extends ClientSettings {
-  /** The factory that is named in error messages. @default 'redisStore' */
   readonly callSite?: string;
-  /** The connection timeout, in ms. */
   readonly connectTimeout: number;
 }
 
-/** The client packages, in the order of preference. */
 interface ClientPackages {
   readonly ioredis: OptionalPackage;
   readonly redis: OptionalPackage;
 }
 
-/**
- * Returns the driver for a store's requests. Its connections are duplicates of the source's client, so the store must
- * verify their database.
- */
+/** Its connections are duplicates of the source's client, so the store must verify their database. */
 export async function driverFor(
   source: ClientSource<RedisClient | RedisGroup>,
   settings: Omit<OwnClientOptions, keyof ClientSettings> & RecoverySettings,
@@ -72,7 +66,6 @@ export async function driverFor(
   return new RecoveringDriver(() => driverOf(template), settings);
 }
 
-/** Creates an unconnected driver with the settings of a client. */
 export function driverOf(template: RedisClient | RedisGroup): RedisDriver {
   if (isIoredisCluster(template)) return new IoredisClusterDriver(template);
   if (isNodeRedisGroup(template)) return new NodeRedisGroupDriver(template);
@@ -85,7 +78,6 @@ export async function closeDriver(driver: RedisDriver, timeout: number): Promise
   driver.destroy();
 }
 
-/** Creates an unconnected client from whichever package is installed, preferring ioredis. */
 export async function ownClient(options: OwnClientOptions, packages: ClientPackages = installed): Promise<RedisClient> {
   const { callSite = 'redisStore' } = options;
   const advice = ['an address needs a client. Install ioredis or redis', OR_PASS_CLIENT, '.'];

@@ -32,13 +32,12 @@ interface Credentials {
 
 type DnsLookup = (hostname: string, callback: (error?: Error | null, ...result: unknown[]) => void) => void;
 
-/** Drives a duplicate of the user's ioredis `Cluster`. ioredis follows slot migrations by itself. */
+/** Drives a duplicate of an ioredis `Cluster`. */
 export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> implements RedisDriver {
   readonly clustered = true;
   readonly ordered = false;
-  /** The first node that the client has tried, which names the cluster in messages. */
+  /** The first node that was tried, which names the cluster in messages. */
   #first = '';
-  /** The node of the latest connection attempt. */
   #lastTriedNode: Address | undefined;
 
   constructor(template: IoredisCluster) {
@@ -56,7 +55,7 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
       lazyConnect: true,
       enableOfflineQueue: false,
       clusterRetryStrategy: reconnectDelay,
-      // Limits redirections, so that a command does not run long after its caller has timed out.
+      // A command must not run long after its caller has timed out.
       maxRedirections: 6,
       // A node must not connect before the listener below has prepared it.
       redisOptions: { ...redisOptions, ...OWN_CONNECTION_OPTIONS, lazyConnect: true },
@@ -107,8 +106,8 @@ export class IoredisClusterDriver extends IoredisConnection<IoredisCluster> impl
   }
 
   /**
-   * Subscribes at a random node, because every node receives all published messages. A subscribed `Cluster` is not
-   * used: while no node is reachable, it reconnects thousands of times a second.
+   * Every node receives all messages, so any will do. A subscribed `Cluster` would reconnect thousands of times a
+   * second while no node is reachable.
    */
   subscriber(receive: Receive): Subscriber {
     const nodes = this.client.nodes('master');
@@ -139,7 +138,7 @@ class IoredisClusterSubscriber extends IoredisSubscriber {
   }
 }
 
-/** A placeholder that ends immediately, so that the subscriber retries after a backoff. */
+/** Ends immediately, so that the subscription is retried after a backoff. */
 const NO_NODE: Subscriber = {
   ready: false,
   start: () => undefined,
@@ -152,7 +151,6 @@ const NO_NODE: Subscriber = {
   destroy: () => undefined,
 };
 
-/** Returns `host:port`, or an empty string if there is no node. */
 function addressOf(node: IoredisClient | undefined): string {
   if (!node) return '';
   const { host, port } = node.options as { host?: string; port?: number };

@@ -13,14 +13,12 @@ import {
 } from './redis-driver.js';
 import { isVague } from './redis-errors.js';
 
-// A reachable server accepts a connection well within this time.
 const PROBE_TIMEOUT_MS = 200;
-// Each new client asks the sentinels in order, and by default waits without limit for one that does not reply.
+// By default, a client waits without limit for a silent sentinel before it asks the next.
 const SENTINEL_TIMEOUT_MS = 1_500;
 
-/** The ioredis options that the store overrides on its connections. */
 export const OWN_CONNECTION_OPTIONS = {
-  // Some connections are idle for a long time, so only TCP keep-alive detects that the peer is gone.
+  // On an idle connection, only TCP keep-alive detects that the peer is gone.
   keepAlive: 10_000,
   // After disconnect(), a timer of ioredis keeps the process alive for this long.
   disconnectTimeout: 200,
@@ -36,11 +34,10 @@ export const OWN_CONNECTION_OPTIONS = {
   failoverDetector: true,
 } as const;
 
-/** The ioredis options that a subscriber has in addition. */
 const SUBSCRIBER_OPTIONS = {
-  // The automatic resubscription of ioredis causes an unhandled rejection if the connection closes in the meantime.
+  // It causes an unhandled rejection if the connection closes in the meantime.
   autoResubscribe: false,
-  // The test message proves readiness. Without permission for INFO, the check would log a warning at each reconnect.
+  // The test message proves readiness. Without permission for INFO, the check would warn at each reconnect.
   enableReadyCheck: false,
   enableOfflineQueue: true,
   maxRetriesPerRequest: null,
@@ -69,12 +66,11 @@ interface NestedArguments {
 
 type AnyClient = Omit<IoredisClient, 'duplicate'>;
 
-/** Sends commands on an ioredis client. */
 export class IoredisCommands<C extends AnyClient> implements RedisNode {
   constructor(protected readonly client: C) {}
 
   evalsha(sha: string, keys: readonly string[], args: readonly string[]): Promise<unknown> {
-    // Hot path: ioredis flattens nested arrays anyway, so spreading them here would be a second copy.
+    // Hot path: ioredis flattens nested arrays, so spreading would copy them twice.
     return (this.client as unknown as NestedArguments).evalsha(sha, keys.length, keys, args);
   }
 
@@ -87,7 +83,6 @@ export class IoredisCommands<C extends AnyClient> implements RedisNode {
   }
 }
 
-/** The common part of the drivers for an ioredis `Redis` and `Cluster`. */
 export class IoredisConnection<C extends AnyClient> extends IoredisCommands<C> {
   constructor(client: C) {
     super(client);
@@ -110,7 +105,6 @@ export class IoredisConnection<C extends AnyClient> extends IoredisCommands<C> {
   start(): void {
     // Despite its retryStrategy, a Sentinel client ends if a failover is announced while it looks up the master.
     if (this.client.status !== 'wait' && !this.ended) return;
-    // The `error` event reports a failure.
     this.client.connect().catch(() => undefined);
   }
 
@@ -168,7 +162,6 @@ export class IoredisDriver extends IoredisConnection<IoredisClient> implements R
   }
 }
 
-/** A dedicated pub/sub connection. */
 export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisClient>> implements Subscriber {
   constructor(node: IoredisClient, receive: Receive, retry: typeof reconnectDelay | null) {
     super(duplicate(node, { ...SUBSCRIBER_OPTIONS, retryStrategy: retry }) as Subscribable<IoredisClient>);
@@ -184,7 +177,6 @@ export class IoredisSubscriber extends IoredisConnection<Subscribable<IoredisCli
   }
 }
 
-/** Creates an unconnected client with the same address and credentials that always reconnects. */
 function duplicate(client: IoredisClient, override?: object): IoredisClient {
   const { sentinelCommandTimeout = SENTINEL_TIMEOUT_MS } = client.options as IoredisOptions;
   const options = {
@@ -199,10 +191,7 @@ function duplicate(client: IoredisClient, override?: object): IoredisClient {
   return followCredentials(own, () => client.options);
 }
 
-/**
- * Adds the reason to connection errors. With several nodes, ioredis does not say why none was reachable, so this probes
- * `address` to find out.
- */
+/** With several nodes, ioredis does not say why none was reachable, so this probes `address` to find out. */
 export function withFailureReason(
   listener: ConnectionListener,
   address: () => Address | undefined,

@@ -3,17 +3,15 @@ import type { IoredisClient, IoredisCluster } from './redis-client.js';
 
 /** The undocumented members of a `Cluster`. */
 interface ClusterInternals {
-  /** The `host:port` addresses of the nodes that serve each slot, master first. */
+  /** The `host:port` of the nodes that serve each slot, master first. */
   readonly slots?: readonly (readonly string[] | undefined)[];
   refreshSlotsCache?(): void;
 }
 
-/** Returns the `host:port` of the master that serves `slot`, or `undefined` if it is unknown. */
 export function masterAddress(cluster: IoredisCluster, slot: number): string | undefined {
   return (cluster as ClusterInternals).slots?.[slot]?.[0];
 }
 
-/** @throws LockStoreError if {@link masterAddress} can never find a master */
 export function requireSlotMap(cluster: IoredisCluster): void {
   if (Array.isArray((cluster as ClusterInternals).slots)) return;
   throw new LockStoreError(
@@ -22,16 +20,15 @@ export function requireSlotMap(cluster: IoredisCluster): void {
   );
 }
 
-/** Refreshes the slot map, if possible. Otherwise, ioredis does so when a command that it has routed is redirected. */
+/** Without this, ioredis refreshes the map only when a command that it has routed is redirected. */
 export function refreshSlotMap(cluster: IoredisCluster): void {
   (cluster as ClusterInternals).refreshSlotsCache?.();
 }
 
 /**
- * Makes a duplicate use the current credentials in `source()` whenever it connects. ioredis has no credentials
- * provider, so an application with short-lived tokens changes the options of its client, which `duplicate()` copies
- * once. No event announces the first connection of a lazy client or a cluster's node in time, so the options become
- * getters.
+ * Makes a duplicate connect with the current credentials in `source()`. ioredis has no credentials provider, so
+ * applications change their client's options, which `duplicate()` copies only once. Getters are needed because no event
+ * announces a first connection in time.
  */
 export function followCredentials<C extends Pick<IoredisClient, 'options'>>(
   duplicate: C,
@@ -45,11 +42,9 @@ export function followCredentials<C extends Pick<IoredisClient, 'options'>>(
 }
 
 /**
- * Keeps the TLS errors of a duplicate from ending the process. A socket that is disconnected during its handshake can
- * emit two errors, and ioredis listens for one. It does not expose the sockets to sentinels or for the slot map, but it
- * passes them the TLS options, and Node.js never removes its error listener from a socket that has a `signal`.
- *
- * The options become getters, because a copy would miss a renewed certificate in `source`.
+ * Keeps TLS errors from ending the process. A socket that is disconnected during its handshake can emit two errors, and
+ * ioredis listens for one. It hides some sockets, but passes them the TLS options, and Node.js never removes its error
+ * listener from a socket with a `signal`. These are getters, because a copy would miss a renewed certificate.
  */
 export function guardTlsSockets(duplicate: Pick<IoredisClient, 'options'>, source: object): void {
   for (const name of ['tls', 'sentinelTLS']) {
@@ -60,7 +55,7 @@ export function guardTlsSockets(duplicate: Pick<IoredisClient, 'options'>, sourc
       const options = typeof tls === 'string' ? { profile: tls, signal: undefined } : tls;
       return {
         ...options,
-        // A shared signal would keep a listener for each socket that it was given to.
+        // A shared signal would keep a listener for each socket.
         get signal() {
           return options.signal ?? new AbortController().signal;
         },

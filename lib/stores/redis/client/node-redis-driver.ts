@@ -16,7 +16,7 @@ const NO_MAPPING = {};
 export const KEEP_ALIVE_MS = 10_000;
 
 interface NodeRedisOptions {
-  /** It exists from node-redis 6.1 on. */
+  /** Since node-redis 6.1. */
   readonly keyPrefix?: string | Buffer;
   readonly database?: number;
   readonly socket?: {
@@ -29,10 +29,8 @@ interface NodeRedisOptions {
 
 type MessageListener = (message: string, channel: string) => void;
 
-/** A node-redis client with its pub/sub methods. */
 export type NodeRedisSubscribable<C = NodeRedisClient> = Subscribable<C, [MessageListener]>;
 
-/** Sends commands on a node-redis client. */
 export class NodeRedisCommands implements RedisNode {
   readonly #commands: NodeRedisClient;
 
@@ -124,15 +122,14 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   }
 
   async quit(): Promise<void> {
-    // close() waits for replies without a timeout, and in version 5 the client cannot be destroyed after it.
+    // close() has no timeout, and in version 5 prevents a later destroy().
     await this.command('PING');
     this.destroy();
   }
 
   destroy(): void {
     this.#isDestroyed = true;
-    // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout bounds
-    // the wait.
+    // node-redis cannot close a socket that is still connecting, and would go on using it.
     if (this.#isOpeningSocket) return;
     // Before version 6, destroy() throws if the client is already closed.
     if (this.client.isOpen) this.client.destroy();
@@ -143,10 +140,8 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
   }
 }
 
-/** A dedicated pub/sub connection. */
 class NodeRedisSubscriber extends NodeRedisDriver implements Subscriber {
-  // One shared function, because node-redis keeps a set of listeners per channel and would otherwise deliver
-  // duplicates.
+  // One function for all calls, because node-redis would deliver a message to each distinct listener.
   readonly #onMessage: MessageListener;
 
   constructor(template: NodeRedisClient, receive: Receive) {
@@ -168,7 +163,6 @@ export function withDefaultTypes<C extends NodeRedisClient | NodeRedisGroup>(cli
   return client.withTypeMapping(NO_MAPPING) as C;
 }
 
-/** Creates an unconnected client with the same address and credentials that always reconnects. */
 function duplicate(client: NodeRedisClient): NodeRedisClient {
   return client.duplicate({
     disableOfflineQueue: false,

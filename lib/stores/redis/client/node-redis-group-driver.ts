@@ -17,10 +17,10 @@ import {
 
 const CONNECT_TIMEOUT_MS = 10_000;
 
-// A cluster client asks its root nodes in turn, and by default waits without limit for one that is silent.
+// By default, a client waits without limit for a silent root node before it asks the next.
 const ROOT_NODE_TIMEOUTS = { connectTimeout: 1_500, socketTimeout: 1_500 };
 
-// A single connection to the master keeps commands in order. Replicas are not used.
+// A single connection to the master keeps commands in order.
 const SENTINEL = { masterPoolSize: 1, replicaPoolSize: 0, reserveClient: false };
 
 // duplicate() can replace these options, but not read or extend them.
@@ -29,8 +29,7 @@ const SILENT_SENTINEL_HINT =
   'sentinelClientOptions: { socket: { connectTimeout: 1500, socketTimeout: 1500 }, pingInterval: 500 }';
 
 /**
- * Drives a duplicate of the user's node-redis Sentinel or Cluster client. The driver retries the first connection
- * itself, because node-redis gives up after a failure.
+ * Drives a duplicate of a node-redis Sentinel or Cluster client. Unlike node-redis, it retries the first connection.
  */
 export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   readonly clustered: boolean;
@@ -78,8 +77,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
 
   start(): void {
     if (this.#isConnecting || this.#isDestroyed || this.#client.isOpen) return;
-    // The PINGs are needed only with TLS, but these clients do not reveal whether they use it. A subscriber needs none,
-    // because its connection is tested whenever a caller waits.
+    // Only TLS needs PINGs, but these clients do not reveal whether they use it. A subscriber is tested whenever a
+    // caller waits.
     if (!this.isSubscriber) this.#pings ??= keepPinging(this);
     void this.#connect(1);
   }
@@ -112,7 +111,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     return clients.flatMap((client) => (client ? new NodeRedisCommands(client) : []));
   }
 
-  /** Refreshes the slot map. node-redis does that only when a command that it has routed is redirected. */
+  /** node-redis refreshes the slot map only when a command that it has routed is redirected. */
   relocate(key: string): void {
     if (this.clustered) this.#client.sendCommand(key, false, ['GET', key]).catch(() => undefined);
   }
@@ -123,8 +122,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
   }
 
   /**
-   * Gives each subscriber a client of its own. The pub/sub connection of a client cannot be replaced, and would stay
-   * deaf if it missed a failover or the network dropped it.
+   * Uses a separate client, because a client's pub/sub connection cannot be replaced after it has missed a failover or
+   * the network has dropped it.
    */
   subscriber(receive: Receive): Subscriber {
     const own = new NodeRedisGroupDriver(this.template, true);
@@ -189,10 +188,7 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
     if (event === 'ready' || this.#events.listenerCount('error') > 0) this.#events.emit(event, error);
   }
 
-  /**
-   * Connects, and retries with a new client after each failure or timeout, because the state of a half-connected client
-   * is unknown.
-   */
+  /** Retries with a new client, because the state of a half-connected one is unknown. */
   async #connect(attempt: number): Promise<void> {
     const client = this.#client;
     this.#isConnecting = true;
@@ -234,8 +230,8 @@ function discard(client: NodeRedisSubscribable<NodeRedisGroup>): void {
 }
 
 /**
- * Keeps connections from being idle, until it is cancelled. The `pingInterval` of node-redis cannot be set for the
- * nodes of a cluster, and reports a failed PING as an error of the connection.
+ * Keeps connections from being idle. The `pingInterval` of node-redis cannot be set for a cluster's nodes, and reports
+ * a failed PING as a connection error.
  */
 function keepPinging(driver: RedisDriver): Timer {
   let timer: Timer | undefined;

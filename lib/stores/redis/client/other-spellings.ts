@@ -1,16 +1,16 @@
-// How other tools spell the parts of an address. The client libraries ignore what they do not know, and would connect
-// in plain text, as the default user, or to other data.
+// How other tools spell the parts of an address. The clients ignore these, and would connect in plain text, as the
+// default user, or to other data.
 
 import { BEFORE_CHANGING_STORE } from '../../../utils/pages.js';
 
-/** A setting that was ignored has had no part in where the running instances lock. */
+/** Warns that applying an ignored setting would move the locks. */
 const moving = (fix: string): string =>
   `Remove it, which keeps the locks and records where they are. To apply it instead, ${fix}. ` +
   `An instance with that change does not exclude those without it. ${BEFORE_CHANGING_STORE}`;
 
 const PASS_GROUP = moving('pass a client for Sentinel or Cluster');
 
-/** Patterns for a name in lower case and without separators, each with the fix. */
+/** The patterns match names in lower case and without separators. */
 const SETTINGS: readonly (readonly [RegExp, string])[] = [
   [/^(sentinel(s|rootnodes|hosts?|urls?|username|password|tls|master\w*)?|master(name|set)?|servicename)$/, PASS_GROUP],
   [/^(cluster(s|mode)?|(root|startup)?nodes)$/, PASS_GROUP],
@@ -30,13 +30,12 @@ const SETTINGS: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** Returns how to write a setting that asks for security or names a place, or `undefined` if it does neither. */
+/** Returns the fix for a setting that concerns security or the address. */
 export function fixOfSetting(name: string): string | undefined {
   const plain = name.toLowerCase().replace(/[_.-]/g, '');
   return SETTINGS.find(([pattern]) => pattern.test(plain))?.[1];
 }
 
-/** Describes a URL that is quoted, or has the scheme of another tool. */
 export function problemOfSpelling(url: string): string | undefined {
   if (/^["'`]/.test(url)) return 'has a quotation mark at its start. Remove the quotation marks from the value';
   const [, scheme] = /^((?:redis|valkey)s?(?:[+-](?:tls|ssl|sentinel|cluster|unix|socket))*):\/\//i.exec(url) ?? [];

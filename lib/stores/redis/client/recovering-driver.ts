@@ -12,21 +12,19 @@ import {
 import { isMoved, isReplica, isTimeout } from './redis-errors.js';
 import { Readiness } from './redis-readiness.js';
 
-/** After a timeout, a connection has this long to reply to a PING before another one is opened. */
+/** After a timeout, a connection must reply to a PING within this time, or another is opened. */
 const PING_GRACE_MS = 200;
 /** Limits the rate of new connections while the address still leads to a replica. */
 const MIN_REPLACEMENT_INTERVAL_MS = 250;
 
 export interface RecoverySettings {
-  /** The time that a new connection may take, in ms. */
   readonly connectTimeout: number;
 }
 
 /**
- * Replaces a connection that is open but unusable: its server was demoted, or the network drops its packets. Client
- * libraries reconnect only when a socket closes, which can take minutes or never happen.
- *
- * The old connection stays in use until the new one has replied, so a server that is only slow causes no replacement.
+ * Replaces a connection that is open but unusable, because its server was demoted or the network drops its packets.
+ * Clients reconnect only when a socket closes, which may never happen. The old connection stays in use until the new
+ * one has replied, so a slow server causes no replacement.
  */
 export class RecoveringDriver implements RedisDriver {
   clustered: boolean;
@@ -37,7 +35,6 @@ export class RecoveringDriver implements RedisDriver {
   #candidate: RedisDriver | undefined;
   /** Each listener, with the function that removes it from the current connection. */
   readonly #listeners = new Map<ConnectionListener, () => void>();
-  /** The callers of {@link replacement}. */
   readonly #awaitingReplacement: ((isReplaced: boolean) => void)[] = [];
   #isReplacing = false;
   #replacedAt = -Infinity;
@@ -45,7 +42,6 @@ export class RecoveringDriver implements RedisDriver {
   #handshakeTimer: Timer | undefined;
   #isDestroyed = false;
 
-  /** @param create creates a connection, always with the same settings */
   constructor(
     private readonly create: () => RedisDriver,
     private readonly settings: RecoverySettings,
@@ -174,7 +170,7 @@ export class RecoveringDriver implements RedisDriver {
     return !this.#isReplacing && !this.#isDestroyed;
   }
 
-  /** Opens new connections, the first after `delay` ms, until one works or none is needed. */
+  /** Opens new connections until one works or none is needed. */
   #replace(delay: number, isNeeded: () => boolean, attempt = 1): void {
     if (!this.#canReplace) return;
     this.#isReplacing = true;
@@ -195,7 +191,6 @@ export class RecoveringDriver implements RedisDriver {
     for (const resolve of this.#awaitingReplacement.splice(0)) resolve(isReplaced);
   }
 
-  /** Returns a new connection whose server has replied, or `undefined`. */
   async #connect(): Promise<RedisDriver | undefined> {
     const { connectTimeout: timeout } = this.settings;
     try {

@@ -1,5 +1,4 @@
-// The client libraries read URLs and options differently, and which one is loaded depends on what is installed. They
-// therefore get only the result of this file, and never the user's URL.
+// The client libraries read URLs and options differently, so they get the address from this file, never the user's URL.
 import {
   errorOf,
   LockOptionsError,
@@ -13,25 +12,22 @@ import { fixOfSetting, problemOfSpelling } from './other-spellings.js';
 
 type Options = Readonly<Record<string, unknown>>;
 
-/** Everything that decides which server and database a client uses, as which user, and whether with TLS. */
 interface RedisAddress {
   readonly server:
     { readonly host: string; readonly port: number; readonly family: number } | { readonly path: string };
   readonly db: number;
   readonly username: string | undefined;
   readonly password: string | undefined;
-  /** The options of `tls.connect()`, or `undefined` without TLS. */
+  /** `undefined` without TLS. */
   readonly tls: Options | undefined;
 }
 
-/** What a store creates its own client from. */
 export interface ClientSettings {
   readonly address: RedisAddress;
-  /** The user's other options, in the format of the client library. */
+  /** The other options, for the client library. */
   readonly options: Options;
 }
 
-/** The parts of an address that one source gives. */
 interface Parts {
   host?: string;
   port?: number;
@@ -47,13 +43,12 @@ const DEFAULT_PORT = 6379;
 /** Both IPv4 and IPv6. Early versions of ioredis 5 default to IPv4. */
 const ANY_FAMILY = 0;
 
-/** The address of a Unix socket: `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
+/** `/path?db=0` as in ioredis, or `unix://user:password@/path?db=0` as in node-redis. */
 const SOCKET_URL = /^(?:unix:\/\/([^/?#]*@)?)?(\/[^/@?#][^@?#]*)(?:\?db=(\d+))?$/;
 
 const DATABASE = /^\d+$/;
 const FAMILY = /^[046]$/;
 
-/** The query parameters of a URL, with their valid values. */
 const PARAMETERS = new Map([
   ['db', DATABASE],
   ['family', FAMILY],
@@ -61,7 +56,7 @@ const PARAMETERS = new Map([
 
 const PASS_CLIENT: Remedy = { kind: 'client', text: 'Pass a client that has it.' };
 
-/** The options of one library that would change the address and that the other ignores, each with the fix. */
+/** Options that would change the address in only one of the libraries. */
 const REFUSED_OPTIONS = {
   url: ['Pass it beside options.'],
   socket: ['Write host, port and tls directly in options', OR_PASS_CLIENT, '.'],
@@ -73,10 +68,9 @@ const REFUSED_OPTIONS = {
   Connector: [PASS_CLIENT],
 };
 
-/** The options in `tls` that would lead to another server, or that only ioredis reads. */
+/** These would lead to another server, or only ioredis reads them. */
 const REFUSED_TLS_OPTIONS = ['path', 'socket', 'profile'];
 
-/** Validates the URL of a single Redis server. */
 export const redisUrl: Rule<string> = (value, name, callSite) => {
   const text = typeof value === 'string' || value instanceof URL ? String(value).trim() : undefined;
   const problem = text && (problemOfSpelling(text) ?? problemOfSocket(text));
@@ -116,13 +110,7 @@ const wellFormedUrl: Rule<string> = serverUrl({
   },
 });
 
-/**
- * Merges a URL and the options that complete or replace it. Errors contain no credentials.
- *
- * @param url has passed {@link redisUrl}
- * @param urlName the URL's option, for errors
- * @throws LockOptionsError if a part of the address is malformed, has two values, or is known to only one library
- */
+/** Merges a URL that has passed {@link redisUrl} with the options beside it. Errors contain no credentials. */
 export function readClientSettings(
   url: string | undefined,
   given: Options,
@@ -237,7 +225,6 @@ function ambiguousOption(callSite: string, name: string, fix: readonly MessagePa
   return errorOf(LockOptionsError, [problem, ...fix]);
 }
 
-/** @param sources the parts that each option gives */
 function merge(callSite: string, sources: Readonly<Record<string, Parts>>): Parts {
   const merged = new Map<string, { readonly source: string; readonly value: unknown }>();
   for (const [source, parts] of Object.entries(sources)) {

@@ -1,29 +1,19 @@
 import { atEndOfTurn } from '../../../utils/end-of-turn.js';
 import { script, type RedisScript } from './redis-script.js';
 
-/**
- * Larger batches would leave the server idle while this process builds requests, and the process idle while the server
- * runs them.
- */
+/** With larger batches, the server and this process would take turns being idle. */
 const MAX_BATCH_SIZE = 32;
-/**
- * A batch is sent once its arguments have this many characters. No call gets a reply until all of the batch has
- * arrived, so many large records in one would time out on a slow link.
- */
+/** In characters. Replies wait for the whole batch to arrive, so large records would time out on a slow link. */
 const MAX_BATCH_LENGTH = 100_000;
 
-/** A script that runs calls of several other scripts. */
 export interface BatchScript extends RedisScript {
   readonly members: readonly RedisScript[];
 }
 
-/** Lua that a store adds to its batch script. */
 interface BatchParts {
-  /** Runs before the first call. */
   readonly before?: string;
-  /** Returns the source that is embedded for a member. Default: all of it. */
+  /** Default: the member's whole source. */
   readonly sourceOf?: (member: RedisScript) => string;
-  /** Runs after the last call. */
   readonly after?: string;
 }
 
@@ -78,10 +68,7 @@ interface BatchedCall {
   readonly reject: (error: unknown) => void;
 }
 
-/**
- * Combines the calls of one event loop iteration into a single request, because the client's overhead per request is
- * most of the CPU cost of a lock.
- */
+/** Combines the calls of one event loop turn into one request, whose overhead is most of a lock's CPU cost. */
 export class ScriptBatches {
   #calls: BatchedCall[] = [];
   #length = 0;
@@ -93,9 +80,7 @@ export class ScriptBatches {
 
   /**
    * Adds a call to the next batch. Returns `undefined` if its script cannot be batched.
-   *
-   * @param isIdle whether nothing else is in flight. The batch then has only the calls of the running code, such as
-   *   those of a list of keys, because waiting for others would add latency
+   * @param isIdle whether nothing else is in flight. The batch is then sent in a microtask, to add no latency
    */
   add(
     script: RedisScript,
@@ -114,7 +99,6 @@ export class ScriptBatches {
     });
   }
 
-  /** Sends the collected calls now. */
   readonly flush = (): void => {
     const calls = this.#calls;
     const [first] = calls;
@@ -152,7 +136,7 @@ export class ScriptBatches {
   }
 }
 
-/** Whether two calls differ only in their first two keys and their first argument, as those for locks mostly do. */
+/** Whether two calls differ only in their first two keys and first argument, as is usual for locks. */
 function repeats({ script, keys, args }: BatchedCall, previous: BatchedCall | undefined): boolean {
   return script === previous?.script && endAlike(keys, previous.keys, 2) && endAlike(args, previous.args, 1);
 }

@@ -42,10 +42,7 @@ export interface NodeRedisClient {
   destroy(): unknown;
 }
 
-/**
- * The members of a node-redis Sentinel client (`redis` 6 or later) or Cluster client (6.2 or later) that the store
- * uses.
- */
+/** The members of a node-redis Sentinel (`redis` 6 or later) or Cluster (6.2 or later) client that the store uses. */
 export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendCommand'> {
   sendCommand(...args: unknown[]): Promise<unknown>;
   /** Returns the client of the node that serves `key`. Only cluster clients have it. */
@@ -56,13 +53,12 @@ export interface NodeRedisGroup extends Omit<NodeRedisClient, 'options' | 'sendC
   nodeClient?(node: object): Promise<NodeRedisClient> | NodeRedisClient;
 }
 
-/** A client with its pub/sub methods. */
 export type Subscribable<C, Listener extends unknown[] = []> = C & {
   subscribe(channel: string, ...listener: Listener): Promise<unknown>;
   unsubscribe(channel: string): Promise<unknown>;
 };
 
-/** An ioredis, iovalkey or node-redis client. The store detects the library from the client's methods. */
+/** An ioredis, iovalkey or node-redis client. */
 export type RedisClient = IoredisClient | NodeRedisClient;
 
 /** An ioredis `Cluster`, or a node-redis Cluster or Sentinel client. */
@@ -75,17 +71,13 @@ export const ACCEPTED_GROUPS =
   `${ACCEPTED_CLIENTS}; or, for several nodes, a \`Cluster\` of ioredis 5 or 6 or of iovalkey, or what \`createSentinel()\` of redis 6 or later or ` +
   '`createCluster()` of redis 6.2 or later returns';
 
-/** Returns the cluster hash slot of a key. */
 export const slotOf: (key: string) => number = keySlot;
 
 export function isIoredisCluster(client: unknown): client is IoredisCluster {
   return isIoredis(client) && has(client, 'nodes');
 }
 
-/**
- * Rejects the older clients that do not report readiness. The cluster client of node-redis 5 does not follow a failover
- * either.
- */
+/** Rejects older clients, which do not report readiness or, in a cluster, follow a failover. */
 export function isNodeRedisGroup(client: unknown): client is NodeRedisGroup {
   return isGroupWith(client, 'getMasterNode') || isNodeRedisCluster(client);
 }
@@ -114,10 +106,7 @@ function isNodeRedis(client: unknown): client is NodeRedisClient {
   return looksLike && typeof client.isPubSubActive === 'boolean';
 }
 
-/**
- * Describes a value that is not a supported single-node client, for an error message. Returns `undefined` if it is
- * supported.
- */
+/** Describes a value for an error message, unless it is a supported single-node client. */
 export function clientProblem(client: unknown): string | undefined {
   if (isIoredisCluster(client)) return 'a Cluster';
   if (isIoredis(client) || isNodeRedis(client)) return undefined;

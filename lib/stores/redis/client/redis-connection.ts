@@ -10,7 +10,7 @@ import { drainOutbox } from './common-scripts.js';
 import { WatchedNode } from './watched-node.js';
 
 export interface TimedReply<T = unknown> {
-  /** A time at which the request had not been sent yet, on the monotonic clock. */
+  /** A time before the request was sent, on the monotonic clock. */
   readonly start: number;
   readonly reply: T;
 }
@@ -18,21 +18,18 @@ export interface TimedReply<T = unknown> {
 export interface CallOptions {
   /** Drops the request while it waits for the connection, or to be sent again. */
   readonly signal?: AbortSignal | undefined;
-  /** Called when the request has stopped waiting for the connection, and may reach the server. */
+  /** Called as soon as the request may reach the server. */
   readonly onSend?: (() => void) | undefined;
-  /** Returns whether a request that the server has not executed should be sent again. Default: always. */
+  /** Whether to resend a request that the server has not executed. Default: always. */
   readonly wanted?: (() => boolean) | undefined;
-  /** Replaces the connection's timeout, in ms. */
   readonly timeout?: number | undefined;
   /** Bypasses the client's routing. */
   readonly node?: RedisNode | undefined;
 }
 
 /**
- * Runs scripts on a client in call order, each with a timeout.
- *
- * A client queues commands without limit while its server is disconnected or silent, and cannot cancel them. Requests
- * therefore wait here until the server is ready, where they are dropped when they time out or their caller has gone.
+ * Runs scripts in call order, each with a timeout. A client's offline queue is unbounded and cannot be cancelled, so
+ * requests wait here until the server is ready.
  */
 export class RedisConnection {
   readonly readiness: Readiness;
@@ -41,10 +38,10 @@ export class RedisConnection {
   readonly #batches: ScriptBatches;
   /** The scripts that the server lacks. Their next request carries the source. */
   readonly #uncached = new Set<RedisScript>();
-  /** The nodes by address, and the value of `readiness.connections` that they belong to. */
+  /** The nodes by address, valid for one value of `readiness.connections`. */
   #watched: { readonly connections: number; readonly nodes: Map<string | undefined, WatchedNode> } | undefined;
   #inFlight = 0;
-  /** The commands in flight that block their connection, and the time for which one may do so, in ms. */
+  /** The number of blocking commands in flight, and how long one may block, in ms. */
   readonly #blocking = { count: 0, duration: 0 };
   #lastReplyAt = -Infinity;
   #hasClientInfo = true;
@@ -52,12 +49,12 @@ export class RedisConnection {
 
   constructor(
     readonly driver: RedisDriver,
-    /** The time that a request waits for the connection, and then for its reply, in ms. */
+    /** The wait for the connection, and then again for the reply, in ms. */
     readonly timeout: number,
     batch: BatchScript,
-    /** The keys that the store needs, for the error of an ACL that denies one. See {@link keyPatternOf}. */
+    /** See {@link keyPatternOf}. */
     private readonly keyPattern?: string,
-    /** Whether replies to earlier requests restart the timeout of a request. See {@link #awaitReply}. */
+    /** See {@link #awaitReply}. */
     private readonly awaitsBacklog = false,
   ) {
     this.readiness = new Readiness(driver);
@@ -72,12 +69,10 @@ export class RedisConnection {
     return this.driver.address;
   }
 
-  /** Whether a script is in flight. */
   get isBusy(): boolean {
     return this.#inFlight > 0;
   }
 
-  /** @throws LockStoreError if the script fails or its outcome is unknown */
   async run<T>(
     script: RedisScript<T>,
     keys: readonly string[],
@@ -104,12 +99,7 @@ export class RedisConnection {
     return { start, reply: parseReply(this, script, reply, keys.length) };
   }
 
-  /**
-   * Publishes a message at the node that serves `key`. With sharded pub/sub, that redirects it to the node of the
-   * channel.
-   *
-   * @throws LockStoreError if that fails
-   */
+  /** Publishes at the node that serves `key`, or at the channel's node if sharded pub/sub redirects there. */
   async publish(channel: string, message: string, key = channel, timeout = this.timeout): Promise<void> {
     const send = async (name: string, prefix?: string) =>
       (await this.driver.node(name, prefix)).command('PUBLISH', channel, message);
@@ -118,7 +108,7 @@ export class RedisConnection {
     await this.request(() => send(key).catch(redirect), key, timeout);
   }
 
-  /** Returns the node that serves `key`. It is the same object for as long as the connection is the same. */
+  /** Returns the node that serves `key`: the same object until the next reconnect. */
   watch(key: string): WatchedNode {
     const { connections } = this.readiness;
     if (this.#watched?.connections !== connections) this.#watched = { connections, nodes: new Map() };
@@ -130,8 +120,8 @@ export class RedisConnection {
   }
 
   /**
-   * Identifies the connection to a node by its client ID and the addresses of both ends. Redis 6.0 lacks CLIENT INFO,
-   * which the start-up probe finds out. The ID is unique within one run of a server, so the run ID serves there.
+   * Identifies the connection to a node by its client ID and both addresses. Redis 6.0 lacks CLIENT INFO, so there the
+   * server's run ID makes the client ID unique.
    */
   async identify(node: RedisNode): Promise<string> {
     if (this.#hasClientInfo) {
@@ -147,13 +137,12 @@ export class RedisConnection {
     return `${integerOf(id)} ${infoField(textOf(info), 'run_id')}`;
   }
 
-  /** Waits until a request for `key` can be sent. */
   async ready(key: string | undefined, { signal, timeout = this.timeout }: CallOptions = {}): Promise<void> {
     if (this.#closed) throw this.#closed;
     await this.readiness.wait({ key, timeout, signal });
   }
 
-  /** Applies a timeout to commands that are sent directly to the node that serves `key`. */
+  /** Applies a timeout to commands that are sent directly to a node. */
   request<T>(send: () => Promise<T>, key?: string, timeout = this.timeout): Promise<T> {
     return this.#awaitReply(send, {
       timeout: this.#extended(timeout),
@@ -162,7 +151,7 @@ export class RedisConnection {
     });
   }
 
-  /** Sends a command that may block its connection for `duration` ms. The requests behind it get that time too. */
+  /** Sends a command that may block for `duration` ms, and extends the timeouts of the requests behind it. */
   async block<T>(send: () => Promise<T>, key: string, duration: number): Promise<T> {
     this.#blocking.count += 1;
     this.#blocking.duration = duration;
@@ -173,10 +162,7 @@ export class RedisConnection {
     }
   }
 
-  /**
-   * Scans all masters for names that start with `start`. The names include the client's `keyPrefix`, and may be
-   * repeated. If that prefix is unknown, any prefix matches.
-   */
+  /** Scans all masters. The names include the client's `keyPrefix` (any, if it is unknown), and may be repeated. */
   async *scan(start: string): AsyncGenerator<string[]> {
     await this.ready(undefined);
     const { keyPrefix } = this.driver;
@@ -193,7 +179,7 @@ export class RedisConnection {
     }
   }
 
-  /** Waits until no timed-out request for `key` can still overtake a new one. Rejects after the timeout. */
+  /** Waits until no timed-out request for `key` can overtake a new one. */
   async settled(key: string): Promise<void> {
     const lateCalls = this.#lateCalls.get(key);
     if (lateCalls === undefined) return;
@@ -205,15 +191,12 @@ export class RedisConnection {
     return this.#lateCalls.size > 0;
   }
 
-  /**
-   * Calls `callback` when the timed-out requests for `key` have settled. They may have run only just then, because
-   * clients resend requests after a failover.
-   */
+  /** Calls back when the timed-out requests for `key` have settled. A client may have resent them after a failover. */
   afterLateCalls(key: string, callback: () => void): void {
     void this.#lateCalls.get(key)?.then(callback);
   }
 
-  /** Rejects new calls and those that wait for the connection. Requests in flight keep their timeout. */
+  /** Rejects new and waiting calls. Requests in flight keep their timeout. */
   close(reason: Error): void {
     this.#closed ??= reason;
     this.readiness.close(this.#closed);
@@ -279,14 +262,14 @@ export class RedisConnection {
   }
 
   /**
-   * Sends a request with a timeout. With `awaitsBacklog`, every reply restarts the timeout: on an ordered connection,
-   * it shows that the requests ahead are being served. Replacing that connection would only send them all again.
+   * With `awaitsBacklog`, every reply on an ordered connection restarts the timeout, because the requests ahead are
+   * being served. Replacing the connection would only send them all again.
    */
   #awaitReply<T>(send: () => Promise<T>, bound: Bound<T>): Promise<T> {
     if (!this.awaitsBacklog || !this.driver.ordered) return bounded(send, bound);
     const { connections } = this.readiness;
-    // ioredis never settles the requests of a lost connection. Replies on the next connection must not extend their
-    // timeout, and that timeout must not mark the next connection as silent.
+    // ioredis never settles the requests of a lost connection. The next connection must neither extend their timeout,
+    // nor count as silent because of it.
     const isLost = (): boolean => this.readiness.connections !== connections;
     return bounded(() => send().finally(() => (this.#lastReplyAt = systemClock.now())), {
       ...bound,
@@ -296,10 +279,7 @@ export class RedisConnection {
     });
   }
 
-  /**
-   * Sends a request again if the server has not executed it: it lacked the script, or is a replica and the connection
-   * has been replaced since.
-   */
+  /** Resends a request that was not executed, because the server lacked the script or was a replica. */
   async #repeat(
     error: unknown,
     start: number,
@@ -328,7 +308,7 @@ export class RedisConnection {
     }
   }
 
-  /** Stops sending to the node of a request that has timed out, and returns the request's error. */
+  /** Suspends the node of a timed-out request, and returns the request's error. */
   #late(key: string | undefined, timeout: number): LockStoreError {
     this.readiness.suspend(key);
     this.driver.reportTimeout?.();
@@ -346,7 +326,6 @@ export class RedisConnection {
     this.#lateCalls.set(key, settled);
   }
 
-  /** Converts a client's error to the error that callers see. */
   #failure(error: unknown, script?: RedisScript, key?: string): LockStoreError {
     const { address, clustered } = this.driver;
     const moved = clustered && isMoved(error);
@@ -355,7 +334,7 @@ export class RedisConnection {
   }
 }
 
-/** Returns the ACL pattern for the names that start with `start`, to which the client adds its `keyPrefix`. */
+/** Returns the ACL pattern for names that begin with `start`, for error messages. */
 export function keyPatternOf({ keyPrefix = '' }: RedisDriver, start: string): string {
   return `~${escapeGlob(keyPrefix + start)}*`;
 }

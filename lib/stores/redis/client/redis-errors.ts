@@ -48,7 +48,7 @@ const ADVICE: readonly (readonly [RegExp, ...MessagePart[]])[] = [
   [OUTDATED, ' (the store needs Redis 6.0 or later; upgrade the server)'],
 ];
 
-/** It is retryable, because an address can lead to the old primary for a while after a failover. */
+/** Retryable, because an address can lead to the old primary for a while after a failover. */
 export class WritableReplicaError extends LockStoreError {
   constructor(address: string) {
     super(
@@ -62,7 +62,7 @@ export function isNoScript(error: unknown): boolean {
   return error instanceof Error && error.message.startsWith('NOSCRIPT');
 }
 
-/** Whether the server is a replica. Before Redis 7, the code of an error in a script is not at the start. */
+/** Before Redis 7, the code of an error in a script is not at the start. */
 export function isReplica(error: unknown): boolean {
   return (
     error instanceof WritableReplicaError ||
@@ -70,7 +70,7 @@ export function isReplica(error: unknown): boolean {
   );
 }
 
-/** Whether an ACL, a proxy or the server has refused a command as such, and not because of a passing state. */
+/** Whether an ACL, a proxy or the server has refused the command itself, and not just temporarily. */
 export function isRefusal(error: unknown): error is Error {
   return (
     error instanceof Error &&
@@ -81,7 +81,6 @@ export function isRefusal(error: unknown): error is Error {
   );
 }
 
-/** Whether the client or the server has refused a command because the connection is in subscriber mode. */
 export function isSubscribed(error: unknown): boolean {
   return /subscribe/i.test(messageOf(error));
 }
@@ -90,7 +89,7 @@ export function isWrongType(error: unknown): boolean {
   return /\bWRONGTYPE\b/.test(messageOf(error));
 }
 
-/** Whether the client library gave up on a command because of its own timeout setting. */
+/** Whether the client library's own timeout has expired. */
 export function isTimeout(error: unknown): boolean {
   return (
     error instanceof Error &&
@@ -111,25 +110,21 @@ export function isVague(error: unknown): boolean {
   );
 }
 
-/** Whether the peer has closed the socket, which can follow a reply that gives the reason. */
+/** A reset can follow a reply that gives its reason. */
 export function isReset(error: unknown): boolean {
   return /^(read|write) (ECONNRESET|EPIPE)|^Socket closed unexpectedly/.test(messageOf(error));
 }
 
-/** Whether a cluster node reports that the slot has moved or is migrating. */
 export function isMoved(error: unknown): boolean {
   return /^(MOVED|ASK|TRYAGAIN)\b/.test(messageOf(error));
 }
 
-/** What is known about the request that has failed. */
 interface FailedRequest {
   readonly script?: RedisScript | undefined;
   readonly retryable?: boolean | undefined;
-  /** The keys that the store needs, in the notation of an ACL. */
   readonly keyPattern?: string | undefined;
 }
 
-/** Converts an error of a client library to a {@link LockStoreError}. */
 export function toLockError(
   error: unknown,
   address: string,
@@ -149,10 +144,7 @@ function adviceFor(message: string, keyPattern: string | undefined): MessagePart
   return advice;
 }
 
-/**
- * Returns a copy that is safe to log. The client's error carries the failed command, which for AUTH includes the
- * password.
- */
+/** Returns a copy without the failed command, which for AUTH includes the password. */
 export function sanitized(error: unknown): Error | undefined {
   if (error === undefined) return undefined;
   const copy: Error & { code?: unknown } = new Error(messageOf(error));

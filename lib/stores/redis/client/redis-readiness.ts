@@ -5,10 +5,9 @@ import { unlessAborted } from '../../../utils/cancellation.js';
 import type { RedisDriver } from './redis-driver.js';
 import { isReset, isTimeout, isVague, sanitized, toLockError } from './redis-errors.js';
 
-/** After this time without a connection, the wait is reported even if the client has emitted no error. */
+/** A wait this long is reported even if the client has emitted no error. */
 const SILENCE_REPORT_DELAY_MS = 250;
 
-/** The pause before a silent node is probed again, after the client has given up on the previous PING. */
 const PROBE_DELAY_MS = 100;
 
 interface PendingWait extends Pick<ReadinessWait, 'key'> {
@@ -20,28 +19,27 @@ interface PendingWait extends Pick<ReadinessWait, 'key'> {
 interface ReadinessWait {
   /** Selects the node of a cluster. */
   readonly key?: string | undefined;
-  /** The maximum wait, in ms. */
   readonly timeout: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * Called for each failure that the client retries. A failure is tentative until it recurs, because a client for a
-   * cluster or for Sentinel can report a node that is down, and then connect through another.
+   * A failure is tentative until it recurs, because a Cluster or Sentinel client can report a node that is down, and
+   * then connect through another.
    */
   readonly onRetry?: RetryListener | undefined;
 }
 
 /**
- * Waits until a request can be sent, so that it never enters a queue of the client, where it cannot be cancelled. That
- * requires a connection, and a node that is not silent. A node is silent from a timeout until it replies again.
+ * Waits until a request can be sent without being queued in the client. That requires a connection, and a node that is
+ * not silent. A node is silent from a timeout until it replies again.
  */
 export class Readiness {
-  /** The number of times that the client has connected, used to detect a reconnect. */
+  /** Counts connections, to detect a reconnect. */
   connections = 0;
   readonly #waiters = new Set<PendingWait>();
-  /** By silent node, the PING whose reply is awaited. */
+  /** The pending PING of each silent node. */
   readonly #silent = new Map<string, Promise<unknown>>();
   readonly #unlisten: () => void;
-  /** Why the client has failed since it was last ready. It can be older than a wait, because reconnects back off. */
+  /** The failure since the client was last ready. It can predate a wait, because reconnects back off. */
   #lastError: unknown;
   #isClosed = false;
 
@@ -62,7 +60,6 @@ export class Readiness {
     });
   }
 
-  /** The reason why the client is unusable, or `undefined` if it is ready. */
   get unavailability(): LockStoreError | undefined {
     return this.driver.ready ? undefined : this.#unreachableError();
   }
@@ -72,8 +69,8 @@ export class Readiness {
   }
 
   /**
-   * Marks the node of `key` as silent, until it replies to a PING or the client has reconnected. The reply to the
-   * timed-out request cannot be awaited instead: a client may drop a request at a reconnect without settling it.
+   * Marks a node as silent until it replies to a PING or the client reconnects. The timed-out request cannot be awaited
+   * instead, because a client may never settle it.
    */
   suspend(key: string | undefined): void {
     const node = this.#nodeOf(key);
@@ -117,28 +114,24 @@ export class Readiness {
     } finally {
       early?.cancel();
       this.#waiters.delete(waiter);
-      // After a timeout, this removes the listener from `signal`, which the caller uses for all of its attempts.
+      // Removes the listener from `signal`, which the caller uses for all of its attempts.
       resolve();
     }
   }
 
-  /**
-   * Records the error of another connection to the same server. Returns why this client is unusable too, or `undefined`
-   * if it is ready.
-   */
+  /** Records the error of another connection to the same server. */
   recordError(error: unknown): LockStoreError | undefined {
     if (!this.driver.ready && error !== undefined && this.#supersedes(error)) this.#lastError = error;
     return this.unavailability;
   }
 
-  /** Returns the error for a request that is not sent, and reports a silence that continues to the driver. */
+  /** Returns the error for an unsent request, and reports a continuing silence to the driver. */
   refusal(): LockStoreError {
     if (!this.driver.ready) return this.#unreachableError();
     this.driver.reportTimeout?.();
     return new LockStoreError(`redis at ${this.driver.address} has not replied since a request timed out`);
   }
 
-  /** Rejects all waits. */
   close(error?: unknown): void {
     this.#isClosed = true;
     this.#silent.clear();
@@ -178,7 +171,7 @@ export class Readiness {
     );
   }
 
-  /** A hint for a server that accepts connections but never replies, which causes no error in the client. */
+  /** A server that accepts connections but never replies causes no error in the client. */
   get #silenceHint(): string {
     return this.driver.address.endsWith('(TLS)')
       ? 'waited for the TLS handshake. If the port accepts connections, it may not use TLS (try redis://), or the server is loading its data'

@@ -2,17 +2,12 @@ import { hash } from 'node:crypto';
 import { LockStoreError } from '../../../core/errors/index.js';
 import { show } from '../../../utils/show.js';
 
-/** A Lua script. It is sent by its SHA-1 digest, or by its source if the server has not cached it. */
+/** A Lua script. */
 export interface RedisScript<T = unknown> {
   readonly name: string;
   readonly source: string;
   readonly sha: string;
-  /**
-   * Parses the script's reply.
-   *
-   * @param keys the number of keys that were sent
-   * @throws if the script cannot have returned this reply
-   */
+  /** Parses the reply to a call with `keys` keys. Throws if the script cannot have returned it. */
   readonly read: (reply: unknown, keys: number) => T;
 }
 
@@ -21,58 +16,48 @@ export function script<T>(name: string, read: RedisScript<T>['read'], ...parts: 
   return { name, source, sha: hash('sha1', source), read };
 }
 
-/** Rounds a duration up, because Redis accepts only whole milliseconds. */
+/** Redis accepts only whole milliseconds. */
 export function wholeMs(ms: number): string {
   return String(Math.ceil(ms));
 }
 
-// Reply parsers. They accept numbers as strings and strings as buffers, as some client options produce them, and reject
-// anything else.
+// The parsers accept numbers as strings and strings as buffers, which some client options produce.
 
-/** @throws if the reply is not a string or a buffer */
 export function textOf(reply: unknown): string {
   if (Buffer.isBuffer(reply)) return reply.toString();
   if (typeof reply === 'string') return reply;
   throw new Error(`${show(reply)} is not a string`);
 }
 
-/** @throws if the reply is not an integer */
 export function integerOf(reply: unknown): number {
   const number = typeof reply === 'number' ? reply : Number(digitsOf(reply));
   if (Number.isSafeInteger(number)) return number;
   throw new Error(`${show(reply)} is not an integer`);
 }
 
-/** @throws if the reply is neither 0 nor 1 */
 export function flagOf(reply: unknown): boolean {
   const number = integerOf(reply);
   if (number === 0 || number === 1) return number === 1;
   throw new Error(`${number} is neither 0 nor 1`);
 }
 
-/** @throws if the reply is not an array of at least `length` items */
 export function listOf(reply: unknown, length: number): readonly unknown[] {
   if (Array.isArray(reply) && reply.length >= length) return reply;
   throw new Error(`${show(reply)} is not an array of at least ${length} items`);
 }
 
-/** Parses a reply that has one flag per key. */
 export function flagsOf(reply: unknown, keys: number): boolean[] {
   const flags = listOf(reply, keys).map(flagOf);
   if (flags.length === keys) return flags;
   throw new Error(`${flags.length} results for ${keys} keys`);
 }
 
-/** Returns the value of a field in the reply to INFO. Hosted services leave out many, so absent means unknown. */
+/** Hosted services omit many fields of INFO, so absent means unknown. */
 export function infoField(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:([^\\r\\n]+)`, 'm').exec(info)?.[1];
 }
 
-/**
- * Parses the reply of a script.
- *
- * @throws LockStoreError if the reply is malformed. The script may have run, or may still run.
- */
+/** After a malformed reply, the script may have run, or may still run. */
 export function parseReply<T>(
   server: { readonly address: string },
   { name, read }: RedisScript<T>,

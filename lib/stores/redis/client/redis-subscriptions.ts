@@ -10,20 +10,19 @@ import { publishScript } from './common-scripts.js';
 const ECHO = '';
 /** Client libraries have no timeout for the replies to their handshake. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** A server that refuses pub/sub may do so for good, so new connections become rare. */
+/** A server may refuse pub/sub permanently, so retries become rare. */
 const REFUSED_BACKOFF = { initial: 100, max: 10_000 };
 /** The range of the poll interval while no notifications arrive. */
 const MIN_POLL_MS = 10;
 const MAX_POLL_MS = 250;
 
 interface SubscriptionSettings {
-  /** The time within which a confirmation or the test message must arrive, in ms. */
+  /** The wait for a confirmation or the test message, in ms. */
   readonly timeout: number;
-  /** The poll interval of waiters that are notified, in ms. */
   readonly pollInterval: number;
-  /** The name of a key that the store's user may access. */
+  /** Any key that the store's user may access. */
   readonly key: string;
-  /** Called once when notifications fail although the server is reachable, and once when they arrive again. */
+  /** Called once when notifications stop although the server is reachable, and once when they resume. */
   readonly warn: (warning: string) => void;
 }
 
@@ -34,17 +33,16 @@ interface ChannelListener {
 }
 
 /**
- * Manages the pub/sub connection of a process and its channels. The channels are tracked here because a disconnected
- * client would queue one command for every change.
+ * Manages a pub/sub connection. It tracks the channels, because a disconnected client would queue every change.
  *
- * Notifications are an optimisation, so no method fails. A connection that is silent or refused is replaced until a
- * test message arrives on it, and waiters poll in the meantime.
+ * Notifications are an optimisation, so no method fails. A silent or refused connection is replaced until a test
+ * message arrives, and waiters poll in the meantime.
  */
 export class Subscriptions {
   /** Called when the connection fails, and for each failed reconnection attempt. */
   onFailure: ((cause: unknown) => void) | undefined;
   readonly #listeners = new Map<string, ChannelListener>();
-  /** The channels that were sent since the client last connected, and whether the server has confirmed each. */
+  /** The channels sent on this connection, and whether each is confirmed. */
   #sent = new Map<string, boolean>();
   #subscriber: Subscriber;
   /** Set while the connection is closed and awaits its replacement. */
@@ -54,9 +52,7 @@ export class Subscriptions {
   #hasWarned = false;
   #isDestroyed = false;
   #testedAt = -Infinity;
-  /** The connection that is being tested. */
   #testing: Subscriber | undefined;
-  /** When {@link verify} first found the connection not ready. */
   #unreadySince: number | undefined;
   #onEcho: (() => void) | undefined;
   #onTested: (() => void) | undefined;
@@ -70,12 +66,12 @@ export class Subscriptions {
     connection.driver.onReplaced = () => this.#reopen();
   }
 
-  /** Whether the latest test has shown that notifications arrive, and the connection has not been lost since. */
+  /** Whether notifications are known to arrive. */
   get isLive(): boolean {
     return this.#isLive && !this.#isClosed && this.#subscriber.ready;
   }
 
-  /** Subscribes at start-up. Resolves when it is known whether notifications arrive. */
+  /** Subscribes, and resolves when it is known whether notifications arrive. */
   async open(channel: string, listener: ChannelListener): Promise<void> {
     const tested = new Promise<void>((resolve) => (this.#onTested = resolve));
     this.subscribe(channel, listener);
@@ -85,7 +81,6 @@ export class Subscriptions {
     );
   }
 
-  /** Subscribes to a channel, now and after each reconnect. */
   subscribe(channel: string, listener: ChannelListener): void {
     this.#listeners.set(channel, listener);
     if (this.#isClosed) return;
@@ -98,12 +93,11 @@ export class Subscriptions {
     if (this.#subscriber.ready && this.#sent.delete(channel)) this.#sendUnsubscribe(channel);
   }
 
-  /** Publishes a notification outside a lock's script. */
   async publish(channel: string, message: string): Promise<void> {
     await this.#publish(channel, message).catch(() => undefined);
   }
 
-  /** Checks that notifications still arrive, at most once per poll interval. Called while a caller is waiting. */
+  /** Tests the subscription while a caller waits, at most once per poll interval. */
   verify(): void {
     if (this.#isClosed) return;
     const now = systemClock.now();
@@ -204,7 +198,7 @@ export class Subscriptions {
     } catch (error) {
       // The test proves nothing if the subscription ended in the meantime.
       if (!this.#isCurrent(subscriber) || sent !== this.#sent || !(isPublished || sent.has(channel))) return;
-      // A failover or an outage causes this too, so it is reported only if it happens again on a new connection.
+      // A failover causes this too, so it is reported only if it recurs on a new connection.
       const isDoubtful = this.#isLive && !isPublished;
       this.#isLive = false;
       this.#fail(isDoubtful ? undefined : error);
@@ -242,11 +236,7 @@ export class Subscriptions {
     this.#hasWarned = false;
   }
 
-  /**
-   * Closes the connection, and opens another after a delay.
-   *
-   * @param cause `undefined` if a new connection is likely to work
-   */
+  /** Reconnects after a delay. `cause` is `undefined` if a new connection is likely to work. */
   #fail(cause: unknown): void {
     if (this.#isClosed) return;
     if (cause !== undefined) this.#isLive = false;
@@ -262,7 +252,7 @@ export class Subscriptions {
     const delay = this.#hasWarned ? backoff(this.#retries, REFUSED_BACKOFF) : reconnectDelay(this.#retries + 1);
     this.#retries += 1;
     this.#reopenTimer = systemClock.after(delay, () => this.#reopen());
-    // Deferred, because this may run in an event of the client, which still uses its socket.
+    // Deferred, because the client may be emitting an event, and still use its socket.
     const subscriber = this.#subscriber;
     queueMicrotask(() => subscriber.destroy());
     this.onFailure?.(cause);
@@ -283,10 +273,7 @@ export class Subscriptions {
   }
 }
 
-/**
- * Returns the poll interval of a waiter, in ms. Without notifications, it starts short and grows with `waited`, the
- * time without progress.
- */
+/** Without notifications, the interval starts short and grows with `waited`, the ms without progress. */
 export function pollIntervalOf(
   { pollInterval }: { readonly pollInterval: number },
   isLive: boolean,

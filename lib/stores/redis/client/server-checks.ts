@@ -12,15 +12,14 @@ import type { RedisDriver } from './redis-driver.js';
 import { isPermanent, isRefusal, isSubscribed, sanitized, WritableReplicaError } from './redis-errors.js';
 import { flagOf, infoField, script } from './redis-script.js';
 
-/** The lifetime of the keys that start-up checks write. */
 export const PROBE_TTL_MS = 5_000;
 /** If other nodes have half of the slots, this many keys miss them with a probability of 2^-64. */
 const SAMPLED_KEYS = 64;
 const CLIENT_POLL_MS = 50;
 
 /**
- * Touches keys that do not exist, with a command that the ACL of every store permits. A proxy may route a script by its
- * first key without checking the others, so that only the node behind it refuses them.
+ * Touches every key, because a proxy may route by the first without checking the others. PEXPIRE is in the ACL of every
+ * store.
  */
 export const slotsScript = script(
   'slots',
@@ -32,15 +31,11 @@ end
 return 1`,
 );
 
-/** Returns whether a probe key exists. It uses PEXPIRE, which the ACL of every store permits. */
 const existsScript = script('exists', flagOf, `return redis.call('PEXPIRE', KEYS[1], ${PROBE_TTL_MS})`);
 
 /**
- * Finds out whether the server behind a plain client refuses scripts whose keys are in different hash slots, and marks
- * the driver as clustered if it does.
- *
- * @param run runs {@link slotsScript} on the names of the given lock keys
- * @throws LockStoreError if the server is one of several nodes of a cluster
+ * Marks the driver as clustered if the server behind a plain client refuses scripts that span hash slots.
+ * @param run runs {@link slotsScript} on the given lock keys
  */
 export async function detectHashSlots(
   driver: RedisDriver,
@@ -69,10 +64,8 @@ export async function detectHashSlots(
 }
 
 /**
- * Verifies that the user's client sees a probe key that the store has written on a duplicate of it. A duplicate has the
- * client's options, but not the effect of its `select()`. This is the only command that the user's client receives.
- *
- * @throws LockStoreError if they reach different databases, or the client does not reply within `timeout` ms
+ * Verifies that the user's client sees the store's probe key, because a duplicate lacks the effect of `select()`. This
+ * is the only command that the user's client receives.
  */
 export async function requireSameDatabase(
   source: ClientSource<RedisClient | RedisGroup>,
@@ -91,8 +84,7 @@ export async function requireSameDatabase(
   while (stateOf(client) === 'connecting' && systemClock.now() < deadline) {
     await Promise.all([renewProbe(), sleep(systemClock, CLIENT_POLL_MS, { keepAlive: false })]);
   }
-  // Without a connection, only the options count. A command would also connect a lazy client. One that is still
-  // connecting may be waiting for a silent sentinel, which must not keep the application from starting.
+  // A command would connect a lazy client, and one that waits for a silent sentinel must not block the start-up.
   if (stateOf(client) !== 'ready') return;
 
   try {
@@ -125,16 +117,11 @@ function stateOf(client: RedisClient | RedisGroup): 'closed' | 'connecting' | 'r
   return isReady ? 'ready' : 'connecting';
 }
 
-/** Describes the `risk` that remains because INFO lacks `field`. */
 export function unreported(address: string, field: string, risk: string): string {
   return `redis at ${address} does not report ${field} in INFO, so ${risk}. If its user may not run INFO, add +info to the ACL.`;
 }
 
-/**
- * Describes the risk if the server evicts keys when its memory is full.
- *
- * @param memory the section `memory` of INFO
- */
+/** `memory` is that section of INFO. */
 export function evictionRisks(memory: string, address: string, keeps: 'locks' | 'records'): string[] {
   const policy = infoField(memory, 'maxmemory_policy');
   if (policy === 'noeviction' || infoField(memory, 'maxmemory') === '0') return [];
@@ -152,12 +139,7 @@ export function evictionRisks(memory: string, address: string, keeps: 'locks' | 
   ];
 }
 
-/**
- * From now on, a script fails on a replica that accepts writes, as it does on one that is read-only. Returns the risk
- * if the node that serves `key` does not tell its role.
- *
- * @throws WritableReplicaError if it is such a replica
- */
+/** Refuses a writable replica, now and in every later script. Returns a risk if the node hides its role. */
 export async function requirePrimary(connection: RedisConnection, key: string): Promise<string[]> {
   const node = connection.watch(key);
   await node.refresh(key);
@@ -170,12 +152,9 @@ export async function requirePrimary(connection: RedisConnection, key: string): 
 }
 
 /**
- * Returns a section of INFO from the node that serves `key`, or an empty string if the server refuses the command.
- *
- * A missing reply must fail the start-up. twemproxy closes the connection at INFO, and would grant a key twice, because
- * it sends a whole batch to the server of its first key.
- *
- * @throws LockStoreError if there is no reply
+ * Returns a section of INFO, or an empty string if the server refuses the command. A missing reply must fail the
+ * start-up: twemproxy closes the connection at INFO, and would grant a key twice, because it routes a whole batch by
+ * its first key.
  */
 export async function readInfo(
   connection: RedisConnection,

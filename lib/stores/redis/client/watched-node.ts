@@ -3,30 +3,29 @@ import type { RedisConnection } from './redis-connection.js';
 import { isRefusal } from './redis-errors.js';
 import { infoField } from './redis-script.js';
 
-/** Replicas report their offsets once a second, so a shorter interval would show little more. */
+/** Replicas report their offsets only once a second. */
 const LOOK_INTERVAL_MS = 1_000;
 
-/** A node's place in replication. */
 interface Replication {
-  /** `undefined` if the role is unknown. It can cover any replica, and is read only after a script has succeeded. */
+  /**
+   * `undefined` if the role is unknown. It may be true of a read-only replica, so it is read only after a script has
+   * succeeded.
+   */
   readonly isWritableReplica: boolean | undefined;
-  /** The position of the node's latest write. */
   readonly offset: number;
-  /** The position that each replica has confirmed, or `undefined` if INFO does not tell. */
+  /** The offset that each replica has confirmed, or `undefined` if INFO omits them. */
   readonly replicas: readonly number[] | undefined;
 }
 
 /**
- * What one connection knows of its node. A reconnect, which may lead to another server, starts a new instance.
- *
- * The role and the replicas of a node change without notice. They are read along with a request, so an idle store sends
- * nothing, and the first request after a pause is judged by the current state.
+ * What one connection knows of its node's role and replicas. They change without notice, and are read along with a
+ * request, so an idle store sends nothing, and the first request after a pause sees the current state.
  */
 export class WatchedNode {
   replication: Replication = { isWritableReplica: false, offset: 0, replicas: [] };
   #looking: Promise<void> | undefined;
   #nextLookAt = -Infinity;
-  /** Each denial would be an entry in the server's ACL log, so a refused command is not sent again. */
+  /** A refused command is not sent again, because each denial adds to the ACL log. */
   readonly #refused = new Map<string, Error>();
 
   constructor(private readonly connection: RedisConnection) {}
@@ -44,17 +43,15 @@ export class WatchedNode {
     return this.#looking;
   }
 
-  /** Makes the next {@link refresh} due. */
   expire(): void {
     this.#nextLookAt = -Infinity;
   }
 
-  /** Returns the error with which the server has refused a command, if it has. */
   refusalOf(command: string): Error | undefined {
     return this.#refused.get(command);
   }
 
-  /** Sends a command to the node, which serves `key`. Returns `undefined` if the server refuses the command. */
+  /** Returns `undefined` if the server refuses the command. */
   async unlessRefused(key: string, command: string, ...args: readonly string[]): Promise<unknown> {
     if (this.#refused.has(command)) return undefined;
     try {

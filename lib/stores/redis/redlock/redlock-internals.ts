@@ -2,13 +2,10 @@ import { isObject, optionError, rules, type Rule } from '../../../core/options/i
 import { showKind } from '../../../utils/show.js';
 import { ACCEPTED_CLIENTS, clientProblem, type RedisClient } from '../client/redis-client.js';
 
-/**
- * An instance of the `redlock` package in version 4 (`servers`), or of version 5 or `@sesamecare-oss/redlock`
- * (`clients`).
- */
+/** An instance of `redlock` 4 (`servers`), or of `redlock` 5 or `@sesamecare-oss/redlock` (`clients`). */
 export type RedlockInstance = { readonly servers: readonly object[] } | { readonly clients: ReadonlySet<object> };
 
-/** The undocumented properties that the store reads, across the three packages. */
+/** Undocumented properties of the three packages. */
 interface InstanceProperties {
   readonly servers?: unknown;
   readonly clients?: unknown;
@@ -16,10 +13,7 @@ interface InstanceProperties {
   readonly scripts?: Readonly<Partial<Record<'lockScript' | 'acquireScript', { readonly hash?: unknown }>>>;
 }
 
-/**
- * The SHA-1 digests of the built-in acquire scripts of `redlock` 4.2.0 and 5.0.0-beta.2, which lock each resource under
- * its own name.
- */
+/** The SHA-1 digests of the acquire scripts of `redlock` 4.2.0 and 5.0.0-beta.2, which keep key names unchanged. */
 const BUILT_IN_SCRIPTS: readonly unknown[] = [
   'e5a322e2634ef59a516e8ea150cb085afafee684',
   '96da70f7716f27d278a5218544df37fd8b0a5e4c',
@@ -28,10 +22,8 @@ const BUILT_IN_SCRIPTS: readonly unknown[] = [
 const isClient = rules.must<RedisClient>(ACCEPTED_CLIENTS, clientProblem);
 
 /**
- * Returns the clients of a Redlock instance, and rejects an instance whose locks the store would not see.
- *
- * Unlike the `clients` option, it accepts an even number of nodes and Sentinel clients: the running instances already
- * lock there, and the store can only exclude them on the same nodes.
+ * Unlike `clients`, this accepts an even number of nodes and Sentinel clients, because the running instances already
+ * lock there.
  */
 export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, callSite) => {
   const { servers, clients, scripts }: InstanceProperties = isObject(value) ? value : {};
@@ -56,7 +48,7 @@ export const clientsOfInstance: Rule<readonly RedisClient[]> = (value, name, cal
   return nodes.map((node, index) => isClient(node, `${path}[${index}]`, callSite));
 };
 
-/** Returns the database that the scripts of `@sesamecare-oss/redlock` select, regardless of the client's. Default 0. */
+/** Returns the database that the scripts of `@sesamecare-oss/redlock` select, whatever the client's is. */
 export function databaseOfInstance(instance: unknown): number | undefined {
   const { settings }: InstanceProperties = isObject(instance) ? instance : {};
   return typeof settings?.db === 'number' ? settings.db : undefined;

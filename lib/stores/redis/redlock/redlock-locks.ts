@@ -13,30 +13,22 @@ import { NodeFailure, type RedlockNode, type VoteCall } from './redlock-node.js'
 import { broadcast, contention, holderSeen, noQuorum, type NodeCall, type QuorumCall } from './redlock-quorum.js';
 import type { VoteReply, WithdrawReply } from './redlock-scripts.js';
 
-/**
- * The leader of a split vote doubles its pause between rounds up to this, and up to half of `nodeTimeout`, while the
- * others withdraw.
- */
+/** The longest pause of a split vote's leader, while the others withdraw. */
 const MAX_SPLIT_PAUSE_MS = 256;
 
 const NO_VOTE: WithdrawReply = { had: false, listeners: 0 };
 
-/** A lock granted by a majority of the nodes. */
 export interface QuorumGrant {
   readonly won: true;
   readonly round: number;
   readonly validUntil: number;
-  /**
-   * The rounds of voting, including late replies. Absent after a transfer or a renewal, when any node may have a vote.
-   */
+  /** The rounds of voting. Absent after a transfer or a renewal, when any node may have a vote. */
   quorums?: readonly QuorumCall<VoteReply>[] | undefined;
 }
 
 type Outcome = QuorumGrant | { readonly won: false; readonly holder: HolderInfo; readonly split: boolean };
 
-/** A lease that is being renewed. */
 interface VoteRenewal extends VoteCall {
-  /** The round of its votes. */
   readonly round: number;
 }
 
@@ -47,16 +39,15 @@ interface Holder {
 }
 
 /**
- * The Redlock algorithm. Each operation is sent to all nodes in parallel, and decided by a majority of the replies.
- *
- * A *vote* is the lock's key on one node. An owner holds the lock while it has the votes of a majority.
+ * The Redlock algorithm. A *vote* is the lock's key on one node, and an owner holds the lock while it has a majority of
+ * the votes. Operations go to all nodes in parallel, and reject if too few reply.
  *
  * @see https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
  */
 export class RedlockLocks {
   /**
-   * The round number stored with new votes. It grows after an unconfirmed withdrawal, which may still reach its node at
-   * any time and must not delete a later vote of the same owner.
+   * Stored with new votes. It grows after an unconfirmed withdrawal, which may still arrive and must not delete a later
+   * vote of the same owner.
    */
   #round = 0;
   readonly #retakes: Retakes;
@@ -69,11 +60,7 @@ export class RedlockLocks {
   }
 
   /**
-   * Acquires the votes of a majority, or withdraws the votes that it received.
-   *
-   * If the votes are split between several owners, the leading owner retries while the others withdraw.
-   *
-   * @throws LockStoreError if too few nodes reply, or the lease has expired when they do
+   * Wins a majority, or withdraws its votes. After a split vote, the leading owner retries while the others withdraw.
    */
   async acquire(call: AcquireRequest): Promise<Outcome> {
     const { ttl, key, owner } = call;
@@ -87,7 +74,7 @@ export class RedlockLocks {
       const validUntil = leaseDeadline(start, ttl);
       if (won && validUntil > systemClock.now()) return { won, round, validUntil, quorums };
       const { holder, split, leads } = contention(quorum, owner);
-      // No jitter, because a split has only one leader, and the limit of the delay also limits its rounds.
+      // No jitter, because a split has only one leader. The delay's limit also limits the rounds.
       const delay = 2 ** quorums.length;
       if (!won && quorum.hasQuorum && leads && delay <= Math.min(MAX_SPLIT_PAUSE_MS, this.nodeTimeout / 2)) {
         await sleep(systemClock, delay, { keepAlive: false });
@@ -101,11 +88,6 @@ export class RedlockLocks {
     }
   }
 
-  /**
-   * Releases the lock. Returns whether the owner still held it, and how many processes are subscribed to its release.
-   *
-   * @throws LockStoreError if too few nodes reply
-   */
   async release(key: string, owner: string, { round, quorums }: QuorumGrant): Promise<WithdrawReply> {
     const decided = (votes: QuorumCall<WithdrawReply>): boolean => votes.majorityMatches(had) !== undefined;
     const quorum = await this.#withdraw(key, owner, round, decided, quorums);
@@ -114,23 +96,13 @@ export class RedlockLocks {
     return { had: held, listeners: Math.max(...quorum.replies.map(({ listeners }) => listeners)) };
   }
 
-  /**
-   * Withdraws an owner's votes. Resolves once a majority has confirmed; the other nodes are retried in the background.
-   *
-   * @throws LockStoreError if too few nodes reply
-   */
+  /** Resolves once a majority has confirmed. The other nodes are retried in the background. */
   async abandon(key: string, owner: string): Promise<void> {
     const quorum = await this.#withdraw(key, owner, this.#round, ({ hasQuorum }) => hasQuorum);
     if (!quorum.hasQuorum) throw noQuorum(quorum);
   }
 
-  /**
-   * Moves the votes of `from` to a new owner. Each node moves its vote once, so two transfers cannot both reach a
-   * majority.
-   *
-   * @returns `undefined` if `from` has no majority
-   * @throws LockStoreError if too few nodes reply
-   */
+  /** Each node moves its vote once, so two transfers cannot both reach a majority. */
   async transfer(request: TransferRequest): Promise<QuorumGrant | undefined> {
     const round = this.#round;
     const validUntil = leaseDeadline(systemClock.now(), request.ttl);
@@ -149,12 +121,7 @@ export class RedlockLocks {
     return won ? { won, round, validUntil } : undefined;
   }
 
-  /**
-   * Renews leases, and retakes their missing votes in the background.
-   *
-   * @returns their outcomes in order, the reason for those that are unknown, and the start time of the request, from
-   *   which the new leases count
-   */
+  /** Renews leases, and retakes their missing votes in the background. `error` explains unknown outcomes. */
   async renew(calls: readonly VoteRenewal[]): Promise<{ start: number; outcomes: RenewOutcome[]; error: unknown }> {
     const start = systemClock.now();
     const outcomes = (quorum: QuorumCall<boolean[]>): RenewOutcome[] =>
@@ -184,7 +151,6 @@ export class RedlockLocks {
     return { start, outcomes: decided, error: decided.includes('unknown') ? noQuorum(await voted) : undefined };
   }
 
-  /** @throws LockStoreError if too few nodes reply */
   async inspect(key: string): Promise<StoreInspection | undefined> {
     const quorum = await broadcast(this.nodes, {
       request: (node) => node.inspect(key),
@@ -197,12 +163,7 @@ export class RedlockLocks {
     return holderSeen(quorum);
   }
 
-  /**
-   * Deletes the votes for a key, or those of one owner, including those of a minority. Returns whether the key may
-   * have had such a holder.
-   *
-   * @throws LockStoreError if too few nodes reply, so that the key may still be held
-   */
+  /** Also deletes the votes of a minority. Returns whether the key may have had such a holder. */
   async forceRelease(key: string, owner?: string): Promise<boolean> {
     const quorum = await broadcast(this.nodes, {
       request: (node) => node.clear(key, owner),
@@ -224,11 +185,7 @@ export class RedlockLocks {
     });
   }
 
-  /**
-   * Withdraws an owner's votes up to `round`, including those whose reply was lost or is still in flight.
-   *
-   * @param quorums the owner's vote requests, if known; nodes that cannot have granted any of them are skipped
-   */
+  /** Withdraws an owner's votes up to `round`, even unconfirmed ones. Skips the nodes that `quorums` rules out. */
   async #withdraw(
     key: string,
     owner: string,
@@ -249,14 +206,14 @@ export class RedlockLocks {
 }
 
 /**
- * Restores the votes that holders lack, so that a lock survives when the nodes lose their data one at a time.
+ * Restores the votes that holders lack, so that a lock survives when nodes lose their data one at a time.
  *
  * A request can arrive after its lock has ended. A retaken vote therefore counts only once the holder's other votes
  * have been seen to be a majority *after* it was granted. The votes that count have thus been a majority without
  * interruption, and an ended lock is never revived.
  */
 class Retakes {
-  /** By owner, the holders that are being renewed or have an unconfirmed vote. */
+  /** The holders that are being renewed or have an unconfirmed vote. */
   readonly #holders = new Map<string, Holder>();
 
   constructor(
@@ -264,17 +221,11 @@ class Retakes {
     private readonly nodeTimeout: number,
   ) {}
 
-  /** Whether the owner's vote on a node counts towards its majority. */
   counts(owner: string, node: RedlockNode): boolean {
     return this.#holders.get(owner)?.unconfirmed.has(node) !== true;
   }
 
-  /**
-   * Retakes votes after a renewal, unless the lock has ended by then. Must be called when the renewal starts. Never
-   * rejects.
-   *
-   * @param missing resolves to the nodes that lack the vote, or to none unless a majority has renewed it
-   */
+  /** Retakes the `missing` votes, unless the lock has ended. Must be called when the renewal starts. Never rejects. */
   async after(renewal: VoteRenewal, missing: Promise<readonly RedlockNode[]>): Promise<void> {
     const { owner } = renewal;
     const holder = this.#holders.get(owner) ?? { unconfirmed: new Set(), isRetaking: false };
@@ -286,14 +237,14 @@ class Retakes {
     if (holder.unconfirmed.size === 0 && this.#holders.get(owner) === holder) this.#holders.delete(owner);
   }
 
-  /** Cancels the retakes of an owner whose lock ends. Returns the nodes whose vote does not count. */
+  /** Cancels an owner's retakes. Returns the nodes whose vote does not count. */
   end(owner: string): ReadonlySet<RedlockNode> | undefined {
     const holder = this.#holders.get(owner);
     this.#holders.delete(owner);
     return holder?.unconfirmed;
   }
 
-  /** After a refusal or a failure, the vote remains unconfirmed, and the next renewal tries again. */
+  /** After a refusal or a failure, the next renewal tries again. */
   async #retake(renewal: VoteRenewal, holder: Holder, node: RedlockNode): Promise<void> {
     const { key, owner, round } = renewal;
     const { unconfirmed } = holder;
@@ -310,9 +261,7 @@ class Retakes {
   }
 }
 
-/**
- * Returns whether a node may have, or may still grant, a vote for the owner. A later reply overrides earlier outcomes.
- */
+/** Whether a node has granted a vote, or may still do so. A later reply overrides earlier outcomes. */
 function mayHaveVoted(quorums: readonly QuorumCall<VoteReply>[], index: number): boolean {
   let may = false;
   for (const { votes } of quorums) {

@@ -47,56 +47,47 @@ export interface VoteCall extends LeaseRequest {
 
 interface NodeSettings extends DataLossOptions, StoreListener {
   readonly keys: RedlockKeys;
-  /** The database that the client must be in, if any. */
   readonly database: number | undefined;
-  /** The timeout of one request, in ms. */
   readonly nodeTimeout: number;
   readonly pollInterval: number;
-  /** The nodes by their Redis `run_id`, shared between them to detect a server that is listed twice. */
+  /** The store's nodes by `run_id`, to detect a server that is listed twice. */
   readonly seen: Map<string, RedlockNode>;
 }
 
 interface RunOptions extends CallOptions {
-  /** Whether the request is part of the start-up check. */
   readonly probing?: boolean;
 }
 
-/** The reason why a request to one node has no usable reply. */
+/** A request to one node that has no usable reply. */
 export class NodeFailure extends Error {
   constructor(
-    /** The failure, converted to a lock error. */
     override readonly cause: Error,
-    /** Whether the request was sent, so that the node may have executed it. */
+    /** Whether the node may have executed the request. */
     readonly sent: boolean,
   ) {
     super(cause.message);
     this.name = 'NodeFailure';
   }
 
-  /** Whether a retry cannot succeed until the configuration changes. */
   get permanent(): boolean {
     return !isRetryable(this.cause);
   }
 }
 
-/** Whether a node has failed its start-up check because of how it is set up, and not because it is down. */
+/** Whether a start-up check has failed because of the node's configuration, and not an outage. */
 export function isMisconfigured(problem: Error): boolean {
   return problem instanceof WritableReplicaError || !isRetryable(problem);
 }
 
-/**
- * One independent Redis server: its lock operations, its start-up check, and the withdrawals that it has yet to
- * confirm.
- */
+/** One independent Redis server. It votes only after passing its start-up check. */
 export class RedlockNode {
   readonly subscriptions: Subscriptions;
-  /** The settings of the server under which votes are lost. Set by the start-up check. */
   warnings: readonly string[] = [];
-  /** Whether the store has opened without this node, which then reports the result of its check by itself. */
+  /** Whether the store has opened without this node, which then logs its own warnings. */
   isLate = false;
   readonly #connection: RedisConnection;
   readonly #pending = new PendingWithdrawals(({ key, owner, round }) => this.#withdraw(key, owner, round));
-  /** The reason why the node may not vote; `undefined` once it has passed its start-up check. */
+  /** Why the node may not vote yet. */
   #problem: Error | undefined;
   #checkedAt = -Infinity;
   #hasReportedRefusal = false;
@@ -124,27 +115,21 @@ export class RedlockNode {
     return describeClient(this.driver);
   }
 
-  /** Whether the node has passed its start-up check and is responsive. */
   get isUp(): boolean {
     return !this.#problem && this.#connection.readiness.isReady();
   }
 
-  /** The reason why the node has not finished its start-up. */
   get startUpProblem(): LockStoreError {
     return this.#connection.readiness.unavailability ?? this.#error('was not ready in time');
   }
 
-  /** Connects, and runs the start-up check that the node must pass before it votes. */
   async start(timeout: number, onRetry: RetryListener): Promise<void> {
     const deadline = systemClock.now() + timeout;
     await this.#connection.readiness.wait({ timeout, onRetry });
     await this.#check(Math.max(1, deadline - systemClock.now()));
   }
 
-  /**
-   * Requests the node's vote within `timeout` ms. The request is dropped if `wanted` returns `false` by the time it can
-   * be sent.
-   */
+  /** The request is dropped unless it is still `wanted` when it can be sent. */
   vote(
     { key, owner, label, ttl }: VoteCall,
     round: number,
@@ -155,7 +140,7 @@ export class RedlockNode {
     return this.#run(voteScript, [key], args, { timeout, wanted });
   }
 
-  /** Deletes an owner's vote. If that fails, it throws and retries in the background. */
+  /** If this rejects, it also retries in the background. */
   async withdraw(key: string, owner: string, round: number): Promise<WithdrawReply> {
     try {
       return await this.#withdraw(key, owner, round);
@@ -165,9 +150,8 @@ export class RedlockNode {
     }
   }
 
-  /** Renews the votes of several leases, and returns for each whether it was renewed. */
   renew(leases: readonly LeaseRequest[]): Promise<boolean[]> {
-    // The keys share no hash tag, so a server that enforces hash slots needs one script call for each.
+    // The keys share no hash tag, so each needs its own call.
     if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);
     const args = leases.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]);
@@ -183,7 +167,7 @@ export class RedlockNode {
     return this.#run(inspectScript, [key], []);
   }
 
-  /** Deletes the vote of `owner` for a key, in any round. Default: that of any owner. */
+  /** Deletes the vote of `owner`, or of anyone, in any round. */
   clear(key: string, owner = ''): Promise<WithdrawReply> {
     // The script compares 32 characters, but the value of another library can be longer.
     return this.#withdraw(key, owner.slice(0, 32), Number.MAX_SAFE_INTEGER);
@@ -216,10 +200,7 @@ export class RedlockNode {
     }
   }
 
-  /**
-   * Identifies the server, and runs the lock commands once on a temporary key, so that a missing permission or a
-   * replica is detected at start-up.
-   */
+  /** Runs each lock command once, to find a missing permission or a replica at start-up. */
   async #selfTest(timeout: number): Promise<void> {
     const { keys, database, seen } = this.settings;
     const probing = { timeout, probing: true };
@@ -260,7 +241,6 @@ export class RedlockNode {
     this.warnings = checkRisks(risks, this.settings, CALL_SITE);
   }
 
-  /** Throws if the node has not passed its start-up check, and repeats that check in the background. */
   #requireChecked(): void {
     if (!this.#problem) return;
     if (systemClock.now() > this.#checkedAt + MIN_CHECK_INTERVAL_MS) {

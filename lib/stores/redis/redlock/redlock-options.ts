@@ -19,54 +19,38 @@ import { clientsOfInstance, databaseOfInstance, type RedlockInstance } from './r
 /** The options of `redlockStore()`. Exactly one of `clients`, `urls` and `redlock` is required. */
 export interface RedlockStoreOptions extends DataLossOptions {
   /**
-   * Your own clients, one for each independent Redis server: ioredis 5 or 6, iovalkey, or node-redis (`redis`) 5 or
-   * later. They are the source of the settings: the store opens its own connections with `duplicate()`, and the
-   * application may close them at any time. A `keyPrefix` must be the same on all. Sentinel and cluster clients are
-   * refused.
+   * An existing client of ioredis, iovalkey or node-redis for each independent server, but not for Sentinel or Cluster.
+   * The store opens its own connections with their options. A `keyPrefix` must be the same on all.
    */
   readonly clients?: readonly RedisClient[] | undefined;
-  /** One `redis://` or `rediss://` URL for each node. The store closes its clients at shutdown. */
+  /** One `redis://` or `rediss://` URL for each node. */
   readonly urls?: readonly (string | URL)[] | undefined;
   /**
-   * An existing instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its key names and
-   * duplicates of its clients, so locks of the instance and locks of the store exclude each other. An even number of
-   * nodes and Sentinel clients are accepted, because the old code already locks there. A Sentinel failover can lose a
-   * lock.
+   * An instance of `redlock` 4 or 5, or of `@sesamecare-oss/redlock`. The store uses its key names and duplicates of
+   * its clients, so their locks exclude each other. An even number of nodes and Sentinel clients are accepted, although
+   * a Sentinel failover can lose a lock.
    *
-   * The store does not call the instance, because `redlock` 4 reports a held key and an outage as the same error. It
-   * therefore ignores `retryCount`, `retryDelay`, `retryJitter`, `automaticExtensionThreshold`, `driftFactor`, and the
-   * listeners for `error` and `clientError`. Use `wait`, `pollInterval`, `renew` and the module's events instead. The
-   * store allows for a clock drift of 1% of the `ttl` plus 2 ms, which is the package's default.
-   *
-   * It rejects an instance with a Cluster client (use `redisStore()`), a custom acquire script, or clients of
-   * node-redis 4 or older (pass `urls` with `prefix: ''`). It does not open if the instance's `db` setting, which
-   * defaults to 0, differs from the database of its clients.
+   * The store never calls the instance, because `redlock` 4 reports a held key and an outage alike. Its retry,
+   * extension and drift settings and its listeners therefore have no effect: use `wait`, `pollInterval`, `renew` and
+   * the module's events. With clients of node-redis 4, pass `urls` and `prefix: ''` instead.
    */
   readonly redlock?: RedlockInstance | undefined;
   /** Additional options for the clients created from `urls`, such as `tls`, as for `redisStore()`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
-   * The prefix of every Redis key, which is followed by a colon. Processes with the same prefix share locks. Nested
-   * prefixes, such as `lock` and `lock:jobs`, can collide. With `''`, the Redis key is the lock key itself, as in the
-   * `redlock` package, and the holder's label is not stored. With the default, releases are published on
-   * `lock::released:KEY`, and forced releases also on `lock::released:`.
-   *
-   * If Nest's cache uses the same database, end the prefix with a colon, and do not reuse the cache's namespace.
-   * `cache.clear()` deletes the keys that start with `<namespace>::`, or without a namespace, those without `::`. With
-   * `''`, the cache therefore needs a namespace.
-   *
+   * The prefix of every key and channel, to which a colon is added. Processes with the same prefix share locks. Nested
+   * prefixes, such as `lock` and `lock:jobs`, can collide. With `''`, keys are named as in the `redlock` package, and
+   * the holder's label is not stored.
    * @default 'lock:', or '' with `redlock`
    */
   readonly prefix?: string | undefined;
   /**
-   * The timeout of one request to one node, and so the longest that a call waits for a node that has just failed. Keep
-   * it well below the shortest `ttl`. It also applies with `redlock`, although that package has no such timeout.
+   * The timeout of one request to one node, also with `redlock`. Keep it well below the shortest `ttl`.
    * @default '200ms'
    */
   readonly nodeTimeout?: Duration | undefined;
   /**
-   * The interval at which a waiting process polls. Waiters are normally woken by a pub/sub message; polling covers lost
-   * messages, and releases by the `redlock` package, which publishes none.
+   * How often a waiter polls, for lost notifications and for releases by the `redlock` package, which publishes none.
    * @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
@@ -110,13 +94,11 @@ export interface RedlockSettings extends Omit<
   'clients' | 'urls' | 'redlock' | 'options' | 'prefix'
 > {
   readonly prefix: string;
-  /** The database in which the `redlock` instance locks, if it selects one itself. */
+  /** The database that the `redlock` instance selects, if any. */
   readonly database: number | undefined;
-  /** The client or URL of each node. */
   readonly sources: readonly ClientSource<RedisClient>[];
 }
 
-/** Validates the options and applies the defaults. @throws LockOptionsError */
 export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings {
   const raw = requireOptions(given, CALL_SITE, SHAPE.example);
   const hasInstance = raw['redlock'] !== undefined;
@@ -142,7 +124,6 @@ export function readRedlockOptions(given: RedlockStoreOptions): RedlockSettings 
   };
 }
 
-/** Returns a rule for an odd number of distinct nodes. */
 function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
   return (value, name, callSite) => {
     if (!Array.isArray(value)) {
@@ -163,7 +144,7 @@ function nodes<T>(each: Rule<T>): Rule<readonly T[]> {
   };
 }
 
-/** Rejects Sentinel clients: a promoted replica may lack a vote of the old primary, and grant it a second time. */
+/** A promoted replica may lack a vote of the old primary, and grant it a second time. */
 function sentinelProblem(client: unknown): string | undefined {
   return isSentinelClient(client) ? 'a Sentinel client, whose primary can change' : undefined;
 }

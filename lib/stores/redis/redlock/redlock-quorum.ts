@@ -4,36 +4,31 @@ import { NodeFailure, type RedlockNode } from './redlock-node.js';
 import type { SeenVote, VoteReply } from './redlock-scripts.js';
 
 export interface NodeCall<T> {
-  /**
-   * Sends the request to one node. `wanted` returns `false` once the outcome is decided, for requests that wait for a
-   * connection.
-   */
+  /** `wanted` returns `false` once the outcome is decided. */
   readonly request: (node: RedlockNode, index: number, wanted: () => boolean) => Promise<T>;
-  /** Returns whether the replies so far decide the outcome, so that the remaining nodes need not be awaited. */
+  /** Whether the replies so far decide the outcome. */
   readonly decided: (quorum: QuorumCall<T>) => boolean;
-  /** Whether to wait for every responsive node even after the outcome is decided. Default `false`. */
+  /** Whether to wait for every responsive node even then. */
   readonly awaitAll?: boolean;
 }
 
-/** The reason why an owner did not get a majority of the votes. */
 export interface Contention {
   readonly holder: HolderInfo;
-  /** Whether no owner is known to have a majority, as when concurrent owners each get some of the votes. */
+  /** Whether no owner is known to have a majority. */
   readonly split: boolean;
-  /** Whether this owner leads a split vote, and so retries. The other owners reach the same conclusion and withdraw. */
+  /** Whether this owner leads a split vote. The others reach the same conclusion and withdraw. */
   readonly leads: boolean;
 }
 
-/** The replies and failures received so far for one request to all nodes. */
+/** The outcomes so far of one request to all nodes. */
 export class QuorumCall<T> {
-  /** The outcome for each node, by its index; `undefined` while the request is in flight. */
+  /** By node; `undefined` while the request is in flight. */
   readonly votes: ({ readonly reply: T } | NodeFailure | undefined)[];
 
   constructor(readonly size: number) {
     this.votes = Array.from({ length: size }, () => undefined);
   }
 
-  /** The smallest number of nodes that is more than half. */
   get majority(): number {
     return Math.floor(this.size / 2) + 1;
   }
@@ -46,17 +41,14 @@ export class QuorumCall<T> {
     return this.votes.filter((vote) => vote instanceof NodeFailure);
   }
 
-  /** The number of nodes that have neither replied nor failed yet. */
   get pending(): number {
     return this.votes.filter((vote) => vote === undefined).length;
   }
 
-  /** The number of nodes without a reply, whether failed or pending. */
   get unknown(): number {
     return this.size - this.replies.length;
   }
 
-  /** Whether a majority of the nodes has replied. */
   get hasQuorum(): boolean {
     return this.replies.length >= this.majority;
   }
@@ -65,10 +57,7 @@ export class QuorumCall<T> {
     return this.replies.filter(matches).length;
   }
 
-  /**
-   * Returns whether a majority of the nodes gave a matching reply, or `undefined` if that depends on nodes without a
-   * reply.
-   */
+  /** Returns `undefined` if the result depends on nodes without a reply. */
   majorityMatches(matches: (reply: T) => boolean): boolean | undefined {
     const votes = this.count(matches);
     if (votes >= this.majority) return true;
@@ -76,7 +65,7 @@ export class QuorumCall<T> {
   }
 }
 
-/** Sends a request to all nodes in parallel. Never rejects: a node's failure is recorded in the result. */
+/** Sends a request to all nodes. Never rejects: failures are in the result. */
 export function broadcast<T>(nodes: readonly RedlockNode[], call: NodeCall<T>): Promise<QuorumCall<T>> {
   const { request, decided, awaitAll = false } = call;
   const quorum = new QuorumCall<T>(nodes.length);
@@ -100,24 +89,22 @@ export function broadcast<T>(nodes: readonly RedlockNode[], call: NodeCall<T>): 
   });
 }
 
-/** Analyzes the replies to a vote request that did not win a majority. */
 export function contention(quorum: QuorumCall<VoteReply>, owner: string): Contention {
   const taken = quorum.replies.flatMap((reply) => (reply.granted ? [] : [reply.seen]));
   const own = quorum.replies.length - taken.length;
   const others = byOwner(taken);
   const [, first = []] = others[0] ?? [];
-  // Nodes without a reply are not counted for another owner. Otherwise, concurrent callers would all give up while one
-  // node is down.
+  // Silent nodes do not count for another owner, or all concurrent callers would give up while one is down.
   const split = first.length < quorum.majority;
   const leads = own > 0 && others.every(([other, { length }]) => own > length || (own === length && owner < other));
-  // The time until enough votes have expired for a majority, unless they are renewed or released first.
+  // The time until enough votes have expired for a majority.
   const remaining = taken.map((vote) => vote.remaining).sort((a, b) => a - b)[quorum.majority - own - 1] ?? Infinity;
   const label = first[0]?.label;
   const holder = { ...(label ? { label } : {}), ...(remaining === Infinity ? {} : { remaining }) };
   return { holder, split, leads: split && leads };
 }
 
-/** Returns the owner that has, or may have, a majority of the votes; `undefined` if the replies rule that out. */
+/** Returns the owner that has, or may have, a majority. */
 export function holderSeen(quorum: QuorumCall<SeenVote | undefined>): StoreInspection | undefined {
   const [first] = byOwner(quorum.replies.filter((vote) => vote !== undefined));
   if (first === undefined) return undefined;
@@ -129,7 +116,7 @@ export function holderSeen(quorum: QuorumCall<SeenVote | undefined>): StoreInspe
   return { owner, label: votes[0]?.label, remaining: left === Infinity ? undefined : left };
 }
 
-/** Creates the error for too few replies. It is retryable unless permanent failures alone prevent a majority. */
+/** Retryable unless permanent failures alone prevent a majority. */
 export function noQuorum({ failures, size }: QuorumCall<unknown>): LockStoreError {
   const permanent = failures.filter((failure) => failure.permanent);
   const cause = (permanent[0] ?? failures[0])?.cause;
@@ -139,7 +126,7 @@ export function noQuorum({ failures, size }: QuorumCall<unknown>): LockStoreErro
   );
 }
 
-/** Groups votes by owner, in descending order of their number. */
+/** The owner with the most votes comes first. */
 function byOwner(votes: readonly SeenVote[]): (readonly [string, readonly SeenVote[]])[] {
   return [...Map.groupBy(votes, ({ owner }) => owner)].sort(([, a], [, b]) => b.length - a.length);
 }

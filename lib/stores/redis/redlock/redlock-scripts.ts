@@ -2,22 +2,19 @@ import { batchOf } from '../client/redis-batches.js';
 import { flagOf, integerOf, listOf, script, textOf } from '../client/redis-script.js';
 import { publishing } from '../client/common-scripts.js';
 
-/** One node's reply to a vote request. */
 export type VoteReply = { readonly granted: true } | { readonly granted: false; readonly seen: SeenVote };
 
-/** The vote that is stored on one node. */
 export interface SeenVote {
   readonly owner: string;
   readonly label: string | undefined;
-  /** The time until it expires, in ms; `Infinity` if the key has no expiry. */
+  /** In ms; `Infinity` without an expiry. */
   readonly remaining: number;
 }
 
-/** One node's reply to a withdrawal. */
 export interface WithdrawReply {
   /** Whether the owner had the vote. */
   readonly had: boolean;
-  /** The number of processes subscribed to the key's releases, including this one. 0 if it is unknown. */
+  /** The processes that subscribe to the key's releases, including this one; 0 if unknown. */
   readonly listeners: number;
 }
 
@@ -25,13 +22,12 @@ const VALUE = /^([0-9a-f]{32})(?::(\d+)(?::(.*))?)?$/s;
 
 function seenVote(value: unknown, remaining: unknown): SeenVote {
   const text = textOf(value);
-  // Another library may have written the key in any format. Its whole value then counts as the owner.
+  // The whole value of another library counts as the owner.
   const [, owner = text, , label] = VALUE.exec(text) ?? [];
   const left = integerOf(remaining);
   return { owner, label: label || undefined, remaining: left >= 0 ? left : Infinity };
 }
 
-/** A Lua function that returns the round of a stored vote, or 0 if the value has none. */
 const voteRound = `
 local function vote_round(value)
   return tonumber(string.match(value, '^%x+:(%d+)')) or 0
@@ -85,12 +81,7 @@ return 1
 `,
 );
 
-/**
- * Reads the node's vote for a key.
- *
- * KEYS: 1 lock
- * Returns: {value, remaining ms}; nil if the key does not exist.
- */
+/** KEYS: 1 lock · Returns: {value, remaining ms}; nil if the key does not exist. */
 export const inspectScript = script(
   'inspect',
   (reply): SeenVote | undefined => {

@@ -42,17 +42,11 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
   wakeUp: 'push',
 });
 
-/**
- * The delay before a waiter's first retry. It shrinks by 1 ms with each retry, which favors those that have waited
- * longer.
- */
+/** Shrinks by 1 ms with each retry, which favors those that have waited longer. */
 const NEW_WAITER_DELAY_MS = 3;
-/** The backoff after a split vote. The next poll limits it. */
+/** The next poll limits it. */
 const SPLIT_BACKOFF = { initial: 10, max: Infinity };
-/**
- * The minimum time for which a process yields after a release, so that other waiters can be notified and request their
- * votes.
- */
+/** Lets other processes be notified of a release, and request their votes. */
 const MIN_YIELD_MS = 5;
 
 /** How long start-up waits for the remaining nodes once a majority is ready. */
@@ -74,12 +68,11 @@ class RedlockHold extends LeaseHold {
   }
 }
 
-/** @see redlockStore */
 export class RedlockStore extends ClientStore<RedlockResources> implements LockStore {
   readonly guarantees = GUARANTEES;
   /** A transfer does not restore the votes of nodes that were down, so a long lease ends up without a majority. */
   readonly isVolatile = true;
-  /** For each recently released key, a promise that resolves when this process may request it again. */
+  /** For each recently released key, resolves when this process may request it again. */
   readonly #turns = new Map<string, Promise<void>>();
 
   constructor(private readonly settings: RedlockSettings) {
@@ -104,8 +97,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
       const now = systemClock.now();
       const interval = pollIntervalOf(this.settings, resources.wakeUps.isLive, now - (firstRefusedAt ??= now));
       const nextPoll = untilNextPoll(interval, holder.remaining);
-      // After a split vote the key is probably free, so retry soon. Only full jitter spreads the owners enough to avoid
-      // another split.
+      // The key is probably free after a split vote. Only full jitter spreads the owners enough to avoid another.
       const nextVote = splits > 0 ? Math.random() * backoff(splits - 1, SPLIT_BACKOFF) : Infinity;
       return { holder, retryIn: Math.min(nextPoll, nextVote) };
     };
@@ -152,8 +144,8 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   }
 
   /**
-   * Releases a key, and delays this process's next request for it if other processes are waiting. Otherwise a busy
-   * process would always reacquire the key before they are notified, and starve them.
+   * Delays this process's next request for the key if others wait. Otherwise a busy process would reacquire it before
+   * they are notified, and starve them.
    */
   async #release(resources: RedlockResources, key: string, owner: string, grant: QuorumGrant): Promise<boolean> {
     const start = systemClock.now();
@@ -173,9 +165,7 @@ export class RedlockStore extends ClientStore<RedlockResources> implements LockS
   }
 }
 
-/** The nodes and subscriptions of an open store. */
 class RedlockResources implements ClientResources {
-  /** Start-up warnings about a single-node setup, nodes that cannot vote yet, or nodes that evict keys. */
   warnings: readonly string[] = [];
   readonly locks: RedlockLocks;
   readonly wakeUps: RedlockWakeUps;
@@ -190,10 +180,6 @@ class RedlockResources implements ClientResources {
     this.wakeUps = new RedlockWakeUps(subscriptions, Math.floor(nodes.length / 2) + 1, (key) => keys.channel(key));
   }
 
-  /**
-   * Connects to a majority of the nodes and runs their start-up checks. On failure, it closes every connection that it
-   * opened.
-   */
   static async open(
     settings: RedlockSettings,
     { signal, onRetry }: Opening,
@@ -232,7 +218,7 @@ class RedlockResources implements ClientResources {
     await Promise.all(this.nodes.map((node) => node.disconnect(this.settings.nodeTimeout)));
   }
 
-  /** Starts each node. Failures are tentative until so many nodes are down that no majority is left. */
+  /** Failures are tentative until no majority is left. */
   #startNodes(onRetry: RetryListener): Promise<void>[] {
     const { nodes } = this;
     const down = new Set<RedlockNode>();

@@ -3,14 +3,13 @@ import type { WakeSignal } from '../../../utils/wake-signal.js';
 import type { Waiters } from '../../common/wait-loop.js';
 import type { Subscriptions } from '../client/redis-subscriptions.js';
 
-/** How long a key stays subscribed after its last waiter has left. A contended key usually gets a new waiter soon. */
+/** A key stays subscribed after its last waiter has left, because it usually gets a new one soon. */
 const LINGER_MS = 1_000;
-/** How long to wait for the release messages of the remaining nodes once a majority has sent theirs. */
 const GRACE_MS = 2;
 
 /**
- * Wakes the waiters for a key once a majority of the nodes has published its release. Each key has its own channel, so
- * a process only receives messages for the keys that it waits for.
+ * Wakes a key's waiters once a majority has published its release. Each key has its own channel, so a process receives
+ * only the messages that it waits for.
  */
 export class RedlockWakeUps implements Waiters {
   readonly #topics = new Map<string, Topic>();
@@ -33,22 +32,18 @@ export class RedlockWakeUps implements Waiters {
     if (topic?.wakeSignals.size === 0) topic.linger = systemClock.after(LINGER_MS, () => this.#close(key, topic));
   }
 
-  /** Checks that messages still arrive from each node. Called while a caller is waiting. */
   verify(): void {
     for (const each of this.subscriptions) each.verify();
   }
 
-  /** Whether the messages of a majority of the nodes arrive. */
   get isLive(): boolean {
     return this.subscriptions.filter(({ isLive }) => isLive).length >= this.majority;
   }
 
-  /** Returns whether this process is subscribed to the key's releases. */
   listensFor(key: string): boolean {
     return this.#topics.has(key);
   }
 
-  /** Rejects all waiters with `reason`. */
   close(reason: unknown): void {
     for (const topic of this.#topics.values()) {
       topic.end();
@@ -98,8 +93,7 @@ class Topic {
     this.#released[node] = owner;
     const count = this.#released.filter((released) => released === owner).length;
     if (count >= this.size) this.notify();
-    // Wait briefly for the other nodes, because a lock with a bare majority cannot survive the failure of one of its
-    // nodes.
+    // Wait briefly for the other nodes, because a bare majority cannot survive the failure of one.
     else if (count === this.majority) this.#grace ??= systemClock.after(GRACE_MS, () => this.notify());
   }
 

@@ -1,18 +1,17 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 
-/** Beyond this number, the oldest withdrawals are dropped, and their votes expire with their ttl. */
+/** The oldest are dropped beyond this, and their votes expire. */
 const MAX_PENDING_WITHDRAWALS = 10_000;
 const WITHDRAWAL_BATCH_SIZE = 100;
 const WITHDRAWAL_RETRY_DELAY_MS = 250;
 
-/** A vote that a node may have granted, and that must be deleted from it. */
 interface Withdrawal {
   readonly key: string;
   readonly owner: string;
   readonly round: number;
 }
 
-/** Retries the withdrawals that one node has not confirmed, until it confirms them. */
+/** Retries the withdrawals that one node has not confirmed. */
 export class PendingWithdrawals {
   readonly #pending = new Map<string, Withdrawal>();
   #isFlushing = false;
@@ -36,7 +35,6 @@ export class PendingWithdrawals {
     this.#pending.clear();
   }
 
-  /** Sends all pending withdrawals in batches, and schedules a retry if one fails. */
   async #flush(): Promise<void> {
     if (this.#isFlushing) return;
     this.#isFlushing = true;
@@ -54,7 +52,7 @@ export class PendingWithdrawals {
 
   async #send(withdrawal: Withdrawal): Promise<void> {
     await this.withdraw(withdrawal);
-    // A newer withdrawal of the same owner may have been enqueued meanwhile, and must stay.
+    // A newer withdrawal of the same owner must stay.
     if (this.#pending.get(withdrawal.owner) === withdrawal) this.#pending.delete(withdrawal.owner);
   }
 

@@ -6,9 +6,8 @@ import { batchOf } from '../client/redis-batches.js';
 import { flagOf, integerOf, listOf, script, textOf } from '../client/redis-script.js';
 
 /**
- * Reads a record, and returns it if it is completed. A record is a hash that has `owner` while its call is in flight
- * and `response` afterwards. `awaited` is set if another caller is waiting for the result. A hash without `owner` and
- * `response` was written by a later release, and counts as completed.
+ * A record is a hash with `owner` while its call is in flight, and `response` afterwards. `awaited` marks a waiter. A
+ * hash with neither `owner` nor `response` comes from a later release, and counts as completed.
  */
 const returnIfCompleted = `
 local found = redis.call('HMGET', KEYS[1], 'owner', 'fingerprint', 'response', 'awaited')
@@ -31,8 +30,6 @@ function recordOf(reply: unknown): LiveRecord | undefined {
 }
 
 /**
- * Acquires a record.
- *
  * KEYS: 1 record · ARGV: 1 owner · 2 fingerprint · 3 ttl in ms
  * Returns: {0, '', ''} acquired · {1, fingerprint, ''} in flight · {2, fingerprint, response} completed.
  */
@@ -56,8 +53,6 @@ return {0, '', ''}
 export const isAcquired = ({ state }: RecordState): boolean => state === 'acquired';
 
 /**
- * Reads a record.
- *
  * KEYS: 1 record · ARGV: 1 unused · 2 the fingerprint of a record that has none
  * Returns: as the acquisition does, with {0, '', ''} if there is no record.
  */
@@ -68,12 +63,7 @@ export const inspectScript = script(
   `return {found[1] and 1 or 0, fingerprint, ''}`,
 );
 
-/**
- * Deletes a completed record.
- *
- * KEYS: 1 record
- * Returns: 1 if there was one, otherwise 0.
- */
+/** Deletes a completed record. KEYS: 1 record · Returns: 1 if there was one, otherwise 0. */
 export const forgetScript = script(
   'forget record',
   flagOf,

@@ -30,19 +30,14 @@ const NOBODY = '0'.repeat(32);
 
 interface AcquireCall extends LeaseRequest {
   readonly label: string;
-  /** Whether to queue when somebody else holds the key. */
   readonly wait: boolean;
-  /** The lock mode. Default: exclusive. */
   readonly mode?: LockMode;
 }
 
 /** Typed wrappers around the lock scripts. */
 export class RedisLocks implements Releaser {
-  /**
-   * Whether this process has ever requested a shared lock or a permit. If not, none of its owners is a shared holder.
-   */
+  /** False until this process requests a shared lock or a permit. */
   #shares = false;
-  /** Releases shared locks and permits. */
   readonly shared: Releaser = {
     release: (key, owner) => {
       this.#releaseAgain(key, owner, true);
@@ -53,7 +48,7 @@ export class RedisLocks implements Releaser {
   constructor(
     private readonly connection: RedisConnection,
     private readonly keys: RedisKeys,
-    /** Returns the current result of `queueArgument()`. */
+    /** Returns the current `queueArgument()`. */
     private readonly queue: () => string,
     private readonly replicas?: Replicas,
   ) {}
@@ -90,7 +85,6 @@ export class RedisLocks implements Releaser {
     if (this.#shares || reply === 'shared') await this.shared.release(key, owner);
   }
 
-  /** Releases a shared lock or a permit, and leaves the queue. */
   async leave(key: string, owner: string, onlyQueue = false): Promise<boolean> {
     const keys = [...this.#lockAndQueue(key), this.keys.holders(key)];
     const args = [owner, this.queue(), onlyQueue ? '1' : ''];
@@ -103,24 +97,22 @@ export class RedisLocks implements Releaser {
     if (this.#shares) await this.leave(key, owner, true);
   }
 
-  /** Returns the key's hash slot. Leases in the same slot can be renewed in one call. */
   slotOf(key: string): number {
     return this.keys.slot(key);
   }
 
-  /** Renews leases of one slot. The reply says for each whether it was extended. */
+  /** The leases must be in one slot. */
   renew(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
     const keys = calls.map(({ key }) => this.keys.lock(key));
     return this.#write({ script: renewScript, keys, ...renewalOf(calls) });
   }
 
-  /** Like {@link renew}, for shared locks and permits. */
   renewShared(calls: readonly LeaseRequest[]): Promise<TimedReply<boolean[]>> {
     const keys = calls.flatMap(({ key }) => [this.keys.lock(key), this.keys.holders(key)]);
     return this.#write({ script: renewSharedScript, keys, ...renewalOf(calls) });
   }
 
-  /** Returns the new owner's fencing token, or `undefined` if `from` does not hold the key. */
+  /** The reply is the new fencing token, or `undefined` if `from` does not hold the key. */
   transfer({ key, from, owner, ttl, label }: TransferRequest): Promise<TimedReply<bigint | undefined>> {
     const keys = [this.keys.lock(key), this.keys.fence(key)];
     const args = [from, owner, wholeMs(ttl), label];
@@ -134,7 +126,6 @@ export class RedisLocks implements Releaser {
     return (await this.connection.run(inspectSharedScript, [this.keys.holders(key), this.keys.queue(key)], [])).reply;
   }
 
-  /** Lists held keys in SCAN order. */
   async list(request: ListRequest): Promise<ListedKey[]> {
     const { prefix, limit } = request;
     const listed = new Map<string, ListedKey>();
@@ -155,22 +146,19 @@ export class RedisLocks implements Releaser {
     return [...listed.values()];
   }
 
-  /** @param owner the only holder to remove, or `''` for all */
+  /** An `owner` of `''` removes all holders. */
   async forceRelease(key: string, owner = ''): Promise<boolean> {
     const { reply } = await this.#release(key, NOBODY, owner);
     return reply === 'shared' ? this.leave(key, owner) : reply;
   }
 
-  /**
-   * Releases again after timed-out attempts have settled, because one of them may reacquire the key. If this fails, the
-   * lease expires.
-   */
+  /** A timed-out attempt may reacquire the key, so this releases it again once that has settled. */
   #releaseAgain(key: string, owner: string, isShared: boolean): void {
     const release = () => (isShared ? this.leave(key, owner) : this.#release(key, owner));
     this.connection.afterLateCalls(this.keys.lock(key), () => void release().catch(() => undefined));
   }
 
-  /** @param expected the required prefix of the lock's value. Default: `owner:` */
+  /** `expected` is the required prefix of the lock's value. */
   #release(key: string, owner: string, expected?: string): Promise<TimedReply<boolean | 'shared'>> {
     const args = expected === undefined ? [owner, this.queue()] : [owner, this.queue(), expected];
     return this.connection.run(releaseScript, this.#lockAndQueue(key), args);
@@ -193,7 +181,7 @@ function renewalOf(calls: readonly LeaseRequest[]): Omit<Write<boolean[]>, 'scri
   };
 }
 
-/** A key that was overwritten with another type is not a lock, and must not hide the others. */
+/** A key of another type must not hide the other locks. */
 function skipWrongType(error: unknown): undefined {
   if (isWrongType(error)) return undefined;
   throw error;

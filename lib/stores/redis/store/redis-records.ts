@@ -31,13 +31,10 @@ import { readRedisOptions, type RedisSettings, type RedisStoreOptions } from './
 import type { Write } from './redis-replicas.js';
 import { defaultTtlOf, StoreConnections } from './store-connections.js';
 
-/**
- * The limit on the requests of one lane that are in flight to a node. They can carry large records, and a renewal that
- * waited behind thousands of them would come too late.
- */
+/** Per lane and node. A renewal that waited behind thousands of large records would come too late. */
 const MAX_IN_FLIGHT = 64;
 
-/** The acquisitions for HTTP clients have a lane of their own, so that a client that leaves reorders no messages. */
+/** HTTP clients have their own lane, so that one that leaves does not reorder messages. */
 type Lane = 'acquisitions' | 'acquisitions for clients' | 'completions';
 
 /** The options of {@link redisRecords}. They are those of `redisStore()`, but `prefix` defaults to `'idempotency'`. */
@@ -47,23 +44,14 @@ export type RedisRecordsOptions = Pick<
 >;
 
 /**
- * Creates a store for idempotency records in Redis. Each record is one key, so every operation takes one round trip in
- * any topology. A process that waits for a call in flight is notified through pub/sub, on a connection that opens at
- * the first wait. If the server refuses pub/sub, the store warns then, and waiters poll.
+ * Creates a store for idempotency records in Redis. By default, a record is the hash `idempotency:record:KEY`. The
+ * server needs an append-only file or a replica, unless `allowDataLoss` is set. One that has had a replica,
+ * even for a backup with `redis-cli --rdb`, causes only a warning.
  *
- * With the default prefix, a record is the hash `idempotency:record:KEY`, and the channel is `idempotency:record`.
- *
- * The store refuses a server that has neither an append-only file nor a replica, unless `allowDataLoss` is set. If the
- * server has had a replica or been one, it only warns, so that instances can start during an incident. To Redis, a
- * backup with `redis-cli --rdb` is a replica too.
- *
- * For each primary, a process starts at most 64 calls for HTTP clients per round trip, and 64 others, so that renewals
- * are not held up. Further calls queue for up to `wait`, so keep that below the request's timeout.
+ * A process starts at most 64 calls for HTTP clients, and 64 others, per primary and round trip. Further calls queue
+ * for up to `wait`.
  *
  * Redis deletes the record of a crashed call when its `lockTtl` ends, so its repeat emits no `possibleDuplicate`.
- *
- * The guide "Hosted services" lists the permissions that the Redis user needs. Besides those that are optional for
- * `redisStore()`, so is `+exists`, which only recognizes the records of a later release.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */
@@ -77,7 +65,7 @@ class RedisRecords implements RecordStore {
   readonly name = 'redis';
   onWarning: ((warning: string) => void) | undefined;
   readonly #channel: string;
-  /** By lane and node, so that a silent node of a cluster does not hold up the others. */
+  /** By lane and node, so that a silent node does not hold up the others. */
   readonly #throttles = new Map<string, Throttle>();
   readonly #lifecycle: Lifecycle<{ readonly connections: StoreConnections; readonly recordEvents: RedisRecordEvents }>;
 
@@ -191,7 +179,7 @@ class RedisRecords implements RecordStore {
     return [this.#channel, key, clusteredArgument(this.#lifecycle.get().connections.driver)];
   }
 
-  /** Releases a record and completes another, so that a replica or a missing permission is found at start-up. */
+  /** Finds a replica or a missing permission at start-up. */
   async #probe(connections: StoreConnections): Promise<void> {
     const owner = randomBytes(16).toString('hex');
     const name = `${this.#channel}:probe:${owner}`;
@@ -213,7 +201,7 @@ class RedisRecords implements RecordStore {
   #turnsOf(lane: Lane, key: string, signal?: AbortSignal): NonNullable<Write<unknown>['inTurn']> {
     return (request) => {
       const id = lane + (this.#lifecycle.get().connections.driver.nodeAddress?.(`${this.#channel}:${key}`) ?? '');
-      // The order of the grants is that in which the calls run, or queue for a lock.
+      // Calls run, or queue for a lock, in the order of their grants.
       const throttle = this.#throttles.get(id) ?? new Throttle(MAX_IN_FLIGHT, { isOrdered: lane !== 'completions' });
       this.#throttles.set(id, throttle);
       return throttle.run(signal, request);
@@ -231,10 +219,7 @@ class RedisRecords implements RecordStore {
   }
 }
 
-/**
- * Notifies waiters when a record is completed or released. All keys share one channel, which is subscribed at the first
- * wait.
- */
+/** Notifies waiters when a record is completed or released. All keys share one channel. */
 class RedisRecordEvents {
   readonly #listeners = new KeyListeners();
   #isSubscribed = false;

@@ -8,25 +8,25 @@ import type { WatchedNode } from '../client/watched-node.js';
 import type { RedisSettings } from './redis-options.js';
 import { ReplicaWaits, SERVER_TICK_MS, type Policy, type Reporting } from './replica-waits.js';
 
-/** Long enough for a replica on another continent. A call is delayed by this much when its replica has just died. */
+/** Long enough for a replica on another continent. */
 const WAIT_MS = 500;
 /** A reply can be held up by the WAIT ahead of its script, and then by its own. */
 const MAX_DELAY_MS = 2 * (WAIT_MS + SERVER_TICK_MS);
-/** A lease that is shorter could expire during a WAIT that times out. */
+/** A shorter lease could expire during a WAIT. */
 const MIN_TTL_MS = 2 * WAIT_MS;
 
 /** The call of a script whose writes a failover must not lose. */
 export interface Write<T> {
   readonly script: RedisScript<T>;
   readonly keys: readonly string[];
-  /** Read only in the call's turn, so that a getter can put off the encoding of a large record. */
+  /** Read only when the call is sent, so that a getter can defer encoding a large record. */
   readonly args: readonly string[];
-  /** The lease that the script grants or renews, in ms. */
+  /** The lease that is written, in ms. */
   readonly ttl: number;
   readonly hasWritten: (reply: T) => boolean;
-  /** Whether it must not be repeated, because a repeat would find its own write, and report a failure. */
+  /** Set if a retry would find its own write, and report a failure. */
   readonly noRetry?: boolean;
-  /** Limits the scripts in flight. A call that waits for the replicas has left its turn. */
+  /** Throttles the script, but not the wait for the replicas. */
   readonly inTurn?: <R>(request: () => Promise<R>) => Promise<R>;
 }
 
@@ -34,7 +34,7 @@ export interface Write<T> {
 export class Replicas {
   readonly #policy: Policy;
   readonly #waits = new WeakMap<WatchedNode, ReplicaWaits>();
-  /** Whether the default policy applies, and has passed its trial. */
+  /** Whether the default policy applies, and has passed {@link open}. */
   #isOn = false;
   #hasWarned = false;
   #lastWaitAt = -Infinity;
@@ -47,12 +47,11 @@ export class Replicas {
     this.#policy = option ? { ...option, isRequired: true } : { count: 1, timeout: WAIT_MS, isRequired: false };
   }
 
-  /** See `LockStore.replyDelay`. */
   get replyDelay(): number {
     return this.#isOn && systemClock.now() - this.#lastWaitAt < MAX_DELAY_MS ? MAX_DELAY_MS : 0;
   }
 
-  /** Tries the WAIT of the default policy, so that the first call meets neither a refusal nor a stalled replica. */
+  /** Tests WAIT for the default policy, so that the first call meets neither a refusal nor a stalled replica. */
   async open(key: string): Promise<void> {
     if (this.option !== undefined) return;
     const { connection } = this;
@@ -84,7 +83,7 @@ export class Replicas {
     if (counted) await counted;
 
     let writer: Promise<string> | undefined;
-    // A redirection would take the script to another connection than the one that has been identified.
+    // A redirection would move the script off the identified connection.
     const sendToNode = async (): Promise<TimedReply<T>> => {
       await connection.ready(key, options);
       const node = await connection.request(() => connection.driver.node(key), key);
@@ -104,7 +103,7 @@ export class Replicas {
       if (!isReplica(error)) throw error;
       waits.node.expire();
       if (write.noRetry) throw error;
-      // The primary was demoted after the script. The repeat leads to its successor, as any request would.
+      // The primary was demoted after the script, so the retry goes to its successor.
       return this.run({ ...write, noRetry: true }, options);
     }
   }

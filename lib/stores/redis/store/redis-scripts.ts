@@ -13,7 +13,7 @@ import {
 
 // Exclusive locks. Lua creates each function at every run, so these scripts include the queue only where they need it.
 
-/** Tokens are timestamps in µs. A smaller number, such as `1` or `0`, must be the reply to another command. */
+/** Tokens are timestamps in µs, so a small number must be the reply to another command. */
 const MIN_FENCE = 1_000_000;
 
 function fenceOf(reply: unknown): bigint {
@@ -31,7 +31,7 @@ export function acquireReply(reply: unknown): AcquireReply {
   return { holder: owner === undefined ? holder : { ...holder, owner: textOf(owner) }, ahead: integerOf(ahead) };
 }
 
-/** The fencing token if the lock was granted, otherwise the current holder and the number of earlier waiters. */
+/** The fencing token, or the current holder and the number of earlier waiters. */
 export type AcquireReply = bigint | { readonly holder: HolderInfo; readonly ahead: number };
 
 export const isGranted = (reply: AcquireReply): reply is bigint => typeof reply === 'bigint';
@@ -184,10 +184,7 @@ const BATCHED_BODIES = new Map<RedisScript, string>([
   [inspectScript, inspectBody],
 ]);
 
-/**
- * Runs acquisitions, releases and inspections. Only the first fencing token is read from the server's clock; later ones
- * increment it.
- */
+/** Only the first fencing token of a batch is read from the server's clock. Later ones increment it. */
 export const lockBatch = batchOf([...BATCHED_BODIES.keys()], {
   before: `${serverTime}${nextFence}${lockValue}
 local read_fence = next_fence

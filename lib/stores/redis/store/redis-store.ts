@@ -46,13 +46,11 @@ const CLUSTER_GUARANTEES: StoreGuarantees = Object.freeze({ ...GUARANTEES, fenci
 // Without notifications, a waiter must find its reservation before that expires.
 const POLLS_PER_RESERVATION = 4;
 
-// Without notifications, the front of a moving queue polls most often, because the key is idle until it does.
+// Without notifications, the front of the queue polls most often, because the key is idle until it does.
 const EXPECTED_TURN_MS = 40;
 
-// A queue expires after this many poll intervals without a poll.
 const QUEUE_TTL_IN_POLLS = 5;
 
-/** @see redisStore */
 export class RedisStore extends ClientStore<RedisResources> implements LockStore {
   override readonly modes = ['exclusive', 'shared', 'permits'] as const;
 
@@ -72,7 +70,7 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
     return this.lifecycle.current?.connections.replicas.replyDelay;
   }
 
-  /** It does not use `waitLoop()` and `trackingUnsent()`, whose promises every free key would pay for. */
+  /** Avoids `waitLoop()` and `trackingUnsent()`, whose promises would slow down every free key. */
   async acquire(request: AcquireRequest): Promise<AcquireResult> {
     const { locks, wakeUps, subscriptions } = this.lifecycle.get();
     const { key, owner, ttl, mode, wait, signal } = request;
@@ -149,13 +147,12 @@ export class RedisStore extends ClientStore<RedisResources> implements LockStore
   }
 }
 
-/** The connections and subscriptions of an open store. */
 class RedisResources implements ClientResources {
   readonly locks: RedisLocks;
   readonly wakeUps: RedisWakeUps;
   readonly subscriptions: Subscriptions;
   warnings: readonly string[] = [];
-  /** The queue settings of a waiter that is notified. */
+  /** The queue settings while notifications arrive. */
   readonly #notified: string;
 
   private constructor(
@@ -182,7 +179,6 @@ class RedisResources implements ClientResources {
     return this.connections.description;
   }
 
-  /** Connects, probes the server and subscribes. Closes the connections if that fails. */
   static open(settings: RedisSettings, opening: Opening, { warn, onEviction }: StoreListener): Promise<RedisResources> {
     const names = new RedisKeys(settings.prefix, { clustered: false });
     const profile = {
@@ -220,9 +216,8 @@ class RedisResources implements ClientResources {
 }
 
 /**
- * Runs a full lock cycle on a random key, so that a missing permission or a read-only replica is detected at start-up.
- * One owner acquires the lock. A second one queues, leaves, queues again, changes its entry to that of a
- * waiter that polls, and receives the lock.
+ * Runs a full lock cycle, to find a missing permission or a replica at start-up. The waiter queues, leaves, queues
+ * again, switches to polling, and receives the lock.
  */
 async function probe(
   locks: RedisLocks,

@@ -12,18 +12,16 @@ interface Wait {
   readonly request: AcquireRequest;
 }
 
-/** Dispatches this process's wake-up messages. Each names an owner, and the Redis key that has been reserved for it. */
+/** Dispatches this process's wake-up messages, which name an owner and the lock that is reserved for it. */
 export class RedisWakeUps {
-  /** The ID of this process's channel. Its queue entries contain it. */
   readonly channelId = randomBytes(16).toString('hex');
-  /** The waits by owner. */
   readonly #waits = new KeyMap<Wait>();
 
   constructor(
     private readonly subscriptions: Subscriptions,
-    /** Called with a reservation whose owner is no longer waiting. */
+    /** Called for a reservation whose owner no longer waits. */
     private readonly onUnwanted: (lock: string, owner: string) => void,
-    /** Called when the pub/sub connection fails. Returns the error of the request connection if that is down too. */
+    /** Called when pub/sub fails. Returns the request connection's error, if that is down too. */
     onFailure: (cause: unknown) => unknown,
   ) {
     // Make all waiters retry immediately, so that an outage is not mistaken for contention.
@@ -36,37 +34,32 @@ export class RedisWakeUps {
     };
   }
 
-  /** Subscribes to this process's channel. Resolves when it is known whether wake-ups arrive. */
   subscribe(prefix: string): Promise<void> {
     return this.subscriptions.open(prefix + this.channelId, {
       onMessage: (message) => this.#receive(message),
-      // A waiter whose turn came while this process was unsubscribed has been dropped from the queue, and must rejoin
-      // it.
+      // A waiter whose turn came while the process was unsubscribed was dropped from the queue, and must rejoin it.
       onSubscribed: () => {
         for (const { wakeSignal } of this.#waits.values()) wakeSignal.notify();
       },
     });
   }
 
-  /** Tracks a waiting request, and returns the signal that wakes it. */
   add(request: AcquireRequest): WakeSignal {
     const wakeSignal = new WakeSignal();
     this.#waits.set(request.owner, { wakeSignal, request });
     return wakeSignal;
   }
 
-  /** Keeps the owner of a failed request until it gives up, so that its reservation is not declined before a retry. */
+  /** Keeps the owner of a failed request, so that its reservation is not declined before a retry. */
   forgetOnAbort({ owner, signal }: AcquireRequest): void {
     if (signal.aborted) this.forget(owner);
     else onAbort(signal, () => this.forget(owner));
   }
 
-  /** Stops tracking an owner that will make no further attempts. */
   forget(owner: string): void {
     this.#waits.delete(owner);
   }
 
-  /** Ends every wait with `reason`. */
   close(reason: unknown): void {
     for (const { wakeSignal } of this.#waits.values()) wakeSignal.fail(reason);
     this.#waits.clear();

@@ -11,15 +11,14 @@ import type { WatchedNode } from '../client/watched-node.js';
 export const SERVER_TICK_MS = 100;
 /** A lease must outlast its own WAIT and the one ahead of it, and then those of its first renewal. */
 const MIN_WAITS_PER_TTL = 6;
-/** The pause after a timeout, so that a replica that is always too slow delays few calls. */
+/** After a timeout, so that a replica that is always too slow delays few calls. */
 const PAUSE = { initial: 1_000, max: 30_000 };
 const COUNT_INTERVAL_MS = 1_000;
 
-/** How many replicas are to confirm a write, within how many ms. */
 export interface Policy {
   readonly count: number;
   readonly timeout: number;
-  /** Whether a call fails without them. Otherwise it succeeds, and later ones do not wait until one has caught up. */
+  /** Whether a call fails if the replicas do not confirm it. */
   readonly isRequired: boolean;
 }
 
@@ -34,12 +33,12 @@ export interface Reporting {
  * @see https://redis.io/docs/latest/commands/wait/
  */
 export class ReplicaWaits {
-  /** The distance of the replica: the time that the fastest confirmation took, in ms, or 0 before the first. */
+  /** The fastest confirmation in ms, as a measure of the replica's distance. */
   #shortestDuration = 0;
   #lastDuration = 0;
   #inFlight: Promise<unknown> | undefined;
   #next: Promise<unknown> | undefined;
-  /** The timeouts since the last confirmation. */
+  /** Consecutive timeouts. */
   #timeouts = 0;
   #pausedUntil = -Infinity;
   /** The offset that a replica must reach after a timeout. */
@@ -69,14 +68,13 @@ export class ReplicaWaits {
     return keepsUp && systemClock.now() >= this.#pausedUntil;
   }
 
-  /** Whether a lease of `ttl` ms can be expected to be confirmed in time. */
   suits(ttl: number): boolean {
     return this.hasReplica && ttl >= MIN_WAITS_PER_TTL * this.#shortestDuration;
   }
 
   /**
-   * Looks for a replica without INFO, if that is due. `WAIT 0` never blocks. It counts the replicas that have the
-   * connection's earlier writes, so it must precede the script. Never rejects.
+   * Looks for a replica with `WAIT 0`, which never blocks. It counts the replicas that have the connection's earlier
+   * writes, so it must precede the script. Never rejects.
    */
   probeWithoutInfo(key: string): Promise<void> | undefined {
     const { node, connection } = this;
@@ -95,11 +93,9 @@ export class ReplicaWaits {
   }
 
   /**
-   * Resolves when the replicas have the writes so far, or are not required and have had their time.
-   *
-   * @param writer if they are required, the identity of the connection that has run the script. Clients for Sentinel
-   * and Cluster reconnect to a node without notice, and WAIT would succeed at once on the new connection.
-   * @throws LockStoreError also if the primary has gone meanwhile, because its successor may lack the writes
+   * Waits for the replicas. Rejects if the primary has gone meanwhile, because its successor may lack the writes.
+   * @param writer the identity of the script's connection, if replicas are required. Sentinel and Cluster clients
+   * reconnect without notice, and WAIT would succeed at once on the new connection.
    */
   async confirm(key: string, writer?: Promise<string>): Promise<void> {
     if (this.node.refusalOf('WAIT')) return;
@@ -121,8 +117,8 @@ export class ReplicaWaits {
   }
 
   /**
-   * WAIT blocks its connection. The requests that the previous one has held up go first, with those that they set off,
-   * or a distant replica would let only one round of requests through for each of its round trips.
+   * Lets the requests that the previous WAIT has blocked go first, with their follow-ups. Otherwise each round of
+   * requests would cost a round trip to the replica.
    */
   async #letOthersPass(): Promise<void> {
     const deadline = systemClock.now() + this.#lastDuration / 2;

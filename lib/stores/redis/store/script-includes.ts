@@ -1,12 +1,10 @@
-// The Lua functions from which redis-scripts.ts builds its scripts. Times are in ms, on the server's clock.
+// The Lua functions of redis-scripts.ts. Times are in ms, on the server's clock.
 import { wholeMs } from '../client/redis-script.js';
 import { clusteredArgument, publishing } from '../client/common-scripts.js';
 
 /**
- * server_time() returns the server's clock as TIME does: {seconds, µs}, as strings. now_ms() returns it in ms.
- *
- * ElastiCache Serverless has refused TIME in scripts. The clock is then read with a resolution of 1 ms, as the
- * difference between the expiry of a key and its remaining time. That needs Redis 7.
+ * server_time() returns {seconds, µs}, as TIME does. ElastiCache Serverless has refused TIME in scripts, so the
+ * fallback subtracts a key's remaining time from its expiry, which needs Redis 7.
  */
 export const serverTime = `
 local function server_time()
@@ -41,12 +39,10 @@ end
 `;
 
 /**
- * Issues a fencing token with a hybrid clock: the server's time in µs, or the last token plus one if that is larger.
- * Tokens always increase while the counter exists, and do not restart at 1 after a data loss. All keys depend on the
- * counter, so an invalid value is treated as a lost counter instead of an error.
+ * Issues a fencing token: the server's time in µs, or the last token plus one if that is larger, so tokens do not
+ * restart after a data loss. All keys depend on the counter, so an invalid value counts as lost, not as an error.
  *
- * Needs `serverTime`. Returns the token as a string and as a number, because Lua would format a number of this size
- * with an exponent.
+ * Needs `serverTime`. Returns a string and a number, because Lua would format the number with an exponent.
  */
 export const nextFence = `
 local function next_fence(counter)
@@ -68,8 +64,8 @@ end
 `;
 
 /**
- * The value of a lock is `owner:fence:label`. The fence is RESERVED until the waiter that was woken confirms the lock.
- * The value of a lock in a shared mode is SHARED, which the exclusive scripts treat as another owner.
+ * A lock's value is `owner:fence:label`, with the fence RESERVED until a woken waiter confirms it. In a shared mode,
+ * the value is SHARED, which the exclusive scripts treat as another owner.
  */
 export const lockValue = `
 local SHARED, RESERVED = '*', '0'
@@ -84,9 +80,7 @@ local function parse_lock(value)
 end
 `;
 
-/**
- * The admission rule of `LockMode`. An occupancy is the number of holders of a key, and the smallest of their limits.
- */
+/** The admission rule of `LockMode`. An occupancy is the number of holders, and their smallest limit. */
 export const admission = `
 local UNLIMITED, EXCLUSIVE = 0, 1
 
@@ -113,8 +107,8 @@ end
 `;
 
 /**
- * The holders of a shared lock or of permits: a hash from each owner to `expiry:limit:fence:label`. Each script reads
- * all of them, so its cost grows with their number. Needs `lockValue` and `admission`.
+ * Shared holders are a hash from owner to `expiry:limit:fence:label`, which each script reads in full. Needs
+ * `lockValue` and `admission`.
  */
 export const sharedHolders = `
 local function format_holder(holder)
@@ -163,22 +157,16 @@ local function keep_shared(lock, hash, duration)
 end
 `;
 
-/** The channel ID of a waiter that polls, because notifications do not reach its process. */
+/** The channel ID of a waiter that only polls. */
 export const NO_CHANNEL = '0'.repeat(32);
 
-/**
- * The settings that only a contended key needs. They are sent as one argument, which keeps the uncontended path cheap.
- */
+/** Sent as one argument, which keeps the uncontended path cheap. */
 interface QueueSettings {
-  /** The ID of this process's wake-up channel, or {@link NO_CHANNEL}. */
   readonly channelId: string;
-  /** The lifetime of a reservation, in ms. */
   readonly reservationTtl: number;
-  /** The time after which a waiter's entry expires if it does not poll, in ms. */
+  /** How long a waiter's entry lasts without a poll. */
   readonly queueTtl: number;
-  /** Whether the server enforces hash slots. */
   readonly clustered: boolean;
-  /** The prefix of the wake-up channels. */
   readonly wake: string;
 }
 
@@ -272,10 +260,7 @@ local function restore_entries(queue, entries)
 end
 `;
 
-/**
- * count_waiters(list, time) counts the entries that have not expired at `time`, a result of server_time(). That of a
- * dead process stays in the list until its turn comes.
- */
+/** Counts the unexpired entries, because that of a dead process stays in the list until its turn. */
 export const countWaiters = `
 local function count_waiters(list, time)
   local count, now = 0, time[1] * 1000 + time[2] / 1000
@@ -289,10 +274,8 @@ end
 `;
 
 /**
- * A waiter whose turn has come is woken, and has a reservation until its own script call takes the lock.
- *
- * A waiter whose process is no longer subscribed gets none. That is unknown in a cluster, for a waiter that polls, and
- * if PUBLISH is refused. A dead waiter then delays the queue until its reservation expires.
+ * A woken waiter has a reservation until it takes the lock. An unsubscribed one gets none. That is unknown in a cluster
+ * or without pub/sub, where a dead waiter delays the queue until its reservation expires.
  */
 const reservations = `
 local NO_CHANNEL = '${NO_CHANNEL}'
@@ -341,11 +324,8 @@ end
 `;
 
 /**
- * grant_next(queue, holders, caller) reserves the lock for as many waiters from the front of the queue as can hold it
- * together with `holders`, the occupancy of a lock that is free or shared.
- *
- * `caller` is the owner and limit of an acquisition, or nil. Returns whether it may take the lock: at its position in
- * the queue, or behind all waiters if it has none.
+ * grant_next() reserves the lock for as many waiters as fit beside `holders`, an occupancy. It returns whether
+ * `caller`, an optional owner and limit, may take the lock: at its position in the queue, or else behind all waiters.
  */
 const grantNext = `
 local function grant_next(queue, holders, caller)
@@ -382,8 +362,5 @@ local function grant_next(queue, holders, caller)
 end
 `;
 
-/**
- * The queue of a key. Needs `serverTime`, `lockValue` and `admission`. A script that calls grant_next() must return its
- * reply through with_outbox().
- */
+/** Needs `serverTime`, `lockValue` and `admission`. After grant_next(), a script must reply through with_outbox(). */
 export const waiterQueue = [publishing, queueEntries, reservations, grantNext].join('');

@@ -42,28 +42,24 @@ const FAILOVER_TTL_MS = 70_000;
 
 type Kept = keyof typeof EFFECT_OF_LOSS;
 
-/** What one primary is set up to lose. */
 interface Findings {
   readonly risks: readonly string[];
-  /** The risks that follow from an incident, during which instances must still start. */
+  /** Risks that follow from an incident, during which instances must still start. */
   readonly incidents: readonly string[];
 }
 
-/** What the lock store and the record store do differently. */
 interface StoreProfile {
-  /** What the store keeps, for messages. */
   readonly keeps: 'locks' | 'records';
   readonly batch: BatchScript;
-  /** What the names of all keys of the store start with. */
+  /** The common prefix of the store's keys. */
   readonly keyStart: string;
-  /** Returns the name in Redis of a key that the store's user may access. */
+  /** Returns a key's name in Redis. */
   readonly nameOf: (key: string) => string;
   readonly warn: (warning: string) => void;
 }
 
-/** The connections of an open store, one for requests and one for pub/sub, and the start-up checks that use them. */
+/** The request and pub/sub connections of an open store, and their start-up checks. */
 export class StoreConnections {
-  /** The pub/sub connection. It connects at the first subscription. */
   readonly subscriptions: Subscriptions;
   readonly replicas: Replicas;
 
@@ -83,7 +79,6 @@ export class StoreConnections {
     });
   }
 
-  /** Connects, and returns the result of `setUp`. Closes the connections if either step fails or is aborted. */
   static async open<T>(
     settings: RedisSettings,
     profile: StoreProfile,
@@ -122,18 +117,13 @@ export class StoreConnections {
     });
   }
 
-  /** @param name a probe key that the store has just written */
+  /** `name` is a probe key that the store has just written. */
   requireSameDatabase(name: string): Promise<void> {
     const { source, connectTimeout } = this.settings;
     return requireSameDatabase(source, this.requests, name, connectTimeout);
   }
 
-  /**
-   * Checks the settings under which locks or records are lost. Returns the warnings.
-   *
-   * @throws LockOptionsError if such a setting is not ruled out, and not accepted
-   * @throws LockStoreError if the server is a replica, or INFO gets no reply
-   */
+  /** Refuses a server that can lose locks or records, unless that is accepted. Returns the warnings. */
   async check(): Promise<readonly string[]> {
     const probe = this.profile.nameOf('probe');
     const findings = await this.#examineAll(this.profile.keeps);
@@ -142,7 +132,7 @@ export class StoreConnections {
     return warnings;
   }
 
-  /** Applies the rule of records to a lock store. Returns the warnings. */
+  /** Applies the rules for records to a lock store, for durable jobs. */
   async checkDurability(): Promise<readonly string[]> {
     return this.#judge(await this.#examineAll('progress of durable jobs'));
   }
@@ -172,7 +162,6 @@ export class StoreConnections {
     ]);
   }
 
-  /** Examines the primary that serves the key `name`. */
   async #examine(name: string, keeps: Kept): Promise<Findings> {
     const address = this.driver.nodeAddress?.(name) ?? this.driver.address;
     const sections = keeps === 'locks' ? ['memory'] : ['memory', 'replication', 'persistence'];
@@ -181,7 +170,7 @@ export class StoreConnections {
     const copies = ['aof_enabled', 'connected_slaves'];
     if (keeps === 'locks' || copies.some((each) => Number(infoField(info, each)) > 0)) return { risks, incidents: [] };
     const hidden = copies.filter((each) => infoField(info, each) === undefined).join(' or ');
-    // A server that has had a replica, or has been one, counts the bytes of its writes. The count outlasts the backlog.
+    // Only a server that has had a replica, or been one, has an offset. It outlasts the backlog.
     const hasReplicated = ['repl_backlog_active', 'master_repl_offset'].some(
       (each) => Number(infoField(info, each)) > 0,
     );
@@ -198,16 +187,12 @@ export class StoreConnections {
   }
 }
 
-/**
- * With a plain client, a cluster is detected only when the store opens.
- * @param connections `undefined` until then
- */
+/** With a plain client, a cluster is detected only when the store opens. */
 export function isClustered({ source }: RedisSettings, connections: StoreConnections | undefined): boolean {
   if (connections) return connections.driver.clustered;
   return 'client' in source && (isIoredisCluster(source.client) || isNodeRedisCluster(source.client));
 }
 
-/** Returns the lease that outlasts a failover, if the store knows how its server fails over. */
 export function defaultTtlOf(settings: RedisSettings, connections: StoreConnections | undefined): number | undefined {
   const { source } = settings;
   const failsOver = isClustered(settings, connections) || ('client' in source && isSentinelClient(source.client));
