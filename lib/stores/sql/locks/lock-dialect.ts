@@ -1,3 +1,4 @@
+import { readBoolean, readText } from '../../../sql-access/results.js';
 import type { BoundStatement, RunSql, SqlResult, Statement } from '../statement.js';
 import type { HolderUpdate, Joiner, Renewals, Ticket } from './lock-table.js';
 
@@ -100,4 +101,10 @@ export interface LockDialect {
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
   /** Waits for a locked row. Needed where a refused acquisition also locks the row. */
   renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
+}
+
+/** Reads a row for each live lease, whose `renewed` is false if the lease was locked and skipped. */
+export function readRenewals(rows: SqlResult['rows']): Renewals {
+  const outcomeOf = (renewed: unknown) => (readBoolean(renewed, 'renewed') ? 'renewed' : 'unknown');
+  return new Map(rows.map(({ owner, renewed }) => [readText(owner, 'owner'), outcomeOf(renewed)]));
 }

@@ -15,8 +15,6 @@ const COUNTED = '`counted rows`';
 const PLACEHOLDER = statement('question', placeholderRow('@id'));
 const LEASE = statement('question', leaseRow('@owner'));
 
-const idsOf = (rows: readonly HashedOwner[]): Buffer[] => rows.map(({ id }) => id);
-const ownersOf = (rows: readonly HashedOwner[]): string[] => rows.map(({ owner }) => owner);
 const hexOf = ({ id }: HashedOwner): string => id.toString('hex').toUpperCase();
 
 /** Batches for MySQL and MariaDB, whose writes cannot return rows, and whose inserts cannot skip a locked one. */
@@ -40,7 +38,7 @@ export class MysqlBatches implements LockBatches {
         `SELECT id FROM ${lock} AS scanned FORCE INDEX (PRIMARY) WHERE ${ownedBy(rows)} AND expires_at > ${NOW} ` +
         `LIMIT ${rows.length} FOR UPDATE SKIP LOCKED) AS unlocked) AS ${COUNTED} ` +
         `STRAIGHT_JOIN ${lock} FORCE INDEX (PRIMARY) ON ${lock}.id = ${COUNTED}.id WHERE total = ${rows.length}`,
-      [...idsOf(rows), ...ownersOf(rows)],
+      idsAndOwners(rows),
     );
     if (changes === 0) throw new BatchDeclined();
     return rows.map(() => true);
@@ -55,7 +53,7 @@ export class MysqlBatches implements LockBatches {
    */
   async #findInTurn(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<HashedAcquisition[]> {
     const { lock, waiter } = this.names;
-    const ids = idsOf(acquisitions);
+    const ids = acquisitions.map(({ id }) => id);
     const live = `${ON_PRIMARY} AND id IN (${placeholders(ids)}) AND expires_at > ${NOW}`;
     const { rows } = await run(
       `(SELECT HEX(id) AS id, owner, 'lease' AS kind FROM ${lock} FORCE INDEX (PRIMARY) WHERE ${live} ` +
@@ -76,22 +74,23 @@ export class MysqlBatches implements LockBatches {
   async #take(run: RunSql, acquisitions: readonly HashedAcquisition[]): Promise<Map<string, bigint>> {
     const { lock } = this.names;
     // A common order keeps batches from deadlocking.
-    const sorted = [...acquisitions].sort((a, b) => a.id.compare(b.id));
+    const sorted = acquisitions.toSorted((a, b) => a.id.compare(b.id));
     const parts = [PLACEHOLDER, LEASE];
     const values = parts.flatMap(({ text }) => sorted.map(() => text));
     await run(
       upsert(lock, values, 'VALUES(owner)'),
       parts.flatMap((part) => sorted.flatMap((acquisition) => parameters(part, { ...acquisition }))),
     );
-    const { rows } = await run(`SELECT owner, fence FROM ${lock} WHERE ${ownedBy(sorted)}`, [
-      ...idsOf(sorted),
-      ...ownersOf(sorted),
-    ]);
+    const { rows } = await run(`SELECT owner, fence FROM ${lock} WHERE ${ownedBy(sorted)}`, idsAndOwners(sorted));
     return new Map(rows.map((row) => [readText(row['owner'], 'owner'), readBigint(row['fence'], 'fence')]));
   }
 }
 
-/** Binds the ids, and then the owners. Each owner has one key, so no other pair can match. */
-function ownedBy(rows: readonly HashedOwner[]): string {
+/** Takes the values of {@link idsAndOwners}. Each owner has one key, so no other pair can match. */
+export function ownedBy(rows: readonly HashedOwner[]): string {
   return `${ON_PRIMARY} AND id IN (${placeholders(rows)}) AND owner IN (${placeholders(rows)})`;
+}
+
+export function idsAndOwners(rows: readonly HashedOwner[]): unknown[] {
+  return [...rows.map(({ id }) => id), ...rows.map(({ owner }) => owner)];
 }

@@ -11,24 +11,23 @@ import {
   TOKEN_ROWS,
   WITHOUT_SAFE_UPDATES,
 } from '../../../sql-access/mysql-fragments.js';
-import { readBoolean, readText } from '../../../sql-access/results.js';
 import type { LockTables } from '../../../sql-access/table-names.js';
-import type { HashedLease, HashedOwner, LockDialect, LockStatements } from '../locks/lock-dialect.js';
+import {
+  readRenewals,
+  type HashedLease,
+  type HashedOwner,
+  type LockDialect,
+  type LockStatements,
+} from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
-import { MysqlBatches } from './mysql-batches.js';
+import { idsAndOwners, MysqlBatches, ownedBy } from './mysql-batches.js';
 import { MysqlHolders } from './mysql-holders.js';
 import { LABEL, leaseRow, placeholderRow, upsert } from './mysql-upsert.js';
 
 const sql = (source: string): Statement => statement('question', source);
 
 const HOLDER = `held.owner, ${bytes('held.label')} AS label, ${bytes('held.holders')} AS holders`;
-
-interface Batch {
-  readonly renewed: readonly HashedLease[];
-  /** Still live, but their rows were locked. */
-  readonly skipped: readonly HashedLease[];
-}
 
 /** The lock table on MySQL and MariaDB. */
 export class MysqlLocks implements LockDialect {
@@ -67,28 +66,24 @@ export class MysqlLocks implements LockDialect {
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const renewals = new Map<string, 'renewed' | 'unknown'>();
     for (const [ttl, group] of Map.groupBy(leases, ({ ttl }) => ttl)) {
-      const { renewed, skipped } = await this.#renewUnlocked(run, group, ttl);
-      for (const { owner } of renewed) renewals.set(owner, 'renewed');
-      for (const { owner } of skipped) renewals.set(owner, 'unknown');
+      for (const [owner, outcome] of await this.#renewUnlocked(run, group, ttl)) renewals.set(owner, outcome);
     }
     return renewals;
   }
 
   async renewWaiting(run: RunSql, { id, owner, ttl }: HashedLease): Promise<boolean> {
     const { changes } = await run(
-      `UPDATE ${this.names.lock} SET expires_at = ${NOW} + INTERVAL ? * 1000 MICROSECOND ` +
+      `UPDATE ${this.names.lock} SET expires_at = ${later('?')} ` +
         `WHERE ${ON_PRIMARY} AND id = ? AND owner = ? AND expires_at > ${NOW}`,
       [ttl, id, owner],
     );
     return changes > 0;
   }
 
-  /** A lease that is neither renewed nor skipped is lost. */
-  async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Batch> {
+  async #renewUnlocked(run: RunSql, leases: readonly HashedLease[], ttl: number): Promise<Renewals> {
     const table = this.names.lock;
-    // Each owner has one key, so no other pair can match.
-    const live = `${ON_PRIMARY} AND id IN (${placeholders(leases)}) AND owner IN (${placeholders(leases)}) AND expires_at > ${NOW}`;
-    const which = [...leases.map(({ id }) => id), ...leases.map(({ owner }) => owner)];
+    const live = `${ownedBy(leases)} AND expires_at > ${NOW}`;
+    const which = idsAndOwners(leases);
     // The insert id carries the new expiry, which tells renewed rows from skipped ones.
     const { changes, insertId: expiry } = await run(
       `${WITHOUT_SAFE_UPDATES} UPDATE (SELECT id FROM ${table} AS scanned FORCE INDEX (PRIMARY) WHERE ${live} ` +
@@ -98,16 +93,12 @@ export class MysqlLocks implements LockDialect {
         `SET held.expires_at = ${EPOCH} + INTERVAL LAST_INSERT_ID(${CLOCK} + ? * 1000) MICROSECOND`,
       [...which, ttl],
     );
-    if (changes === leases.length) return { renewed: leases, skipped: [] };
+    if (changes === leases.length) return new Map(leases.map(({ owner }) => [owner, 'renewed']));
     const { rows } = await run(
       `SELECT owner, expires_at = ${EPOCH} + INTERVAL ? MICROSECOND AS renewed FROM ${table} WHERE ${live}`,
       [expiry ?? 0n, ...which],
     );
-    const found = new Map(rows.map((row) => [readText(row['owner'], 'owner'), readBoolean(row['renewed'], 'renewed')]));
-    return {
-      renewed: leases.filter(({ owner }) => found.get(owner) === true),
-      skipped: leases.filter(({ owner }) => found.get(owner) === false),
-    };
+    return readRenewals(rows);
   }
 }
 

@@ -1,7 +1,14 @@
 import { deleteUnlocked, DURABLY, nextToken } from '../../../sql-access/postgres-fragments.js';
 import { readBigint, readBoolean, readText, unlessNull } from '../../../sql-access/results.js';
 import type { LockTables } from '../../../sql-access/table-names.js';
-import type { HashedLease, HashedOwner, LockBatches, LockDialect, LockStatements } from '../locks/lock-dialect.js';
+import {
+  readRenewals,
+  type HashedLease,
+  type HashedOwner,
+  type LockBatches,
+  type LockDialect,
+  type LockStatements,
+} from '../locks/lock-dialect.js';
 import type { Renewals } from '../locks/lock-table.js';
 import { bind, parameters, statement, type RunSql, type SqlResult, type Statement } from '../statement.js';
 import { isRowError } from './postgres-errors.js';
@@ -81,12 +88,7 @@ export class PostgresLocks implements LockDialect {
 
   async renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals> {
     const { rows } = await run(this.statements.renewal, columnsOf(leases, ['id', 'owner', 'ttl']));
-    return new Map(
-      rows.map((row) => [
-        readText(row['owner'], 'owner'),
-        readBoolean(row['renewed'], 'renewed') ? 'renewed' : 'unknown',
-      ]),
-    );
+    return readRenewals(rows);
   }
 }
 
