@@ -21,7 +21,7 @@ export function hasRoom(holders: readonly { readonly limit: number }[], limit: n
  */
 export function blockersOf<T extends { readonly limit: number }>(ahead: readonly T[], limit: number): T[] {
   let smallest = limit;
-  for (const [distance, entry] of [...ahead].reverse().entries()) {
+  for (const [distance, entry] of ahead.toReversed().entries()) {
     if (!hasRoom([entry], limit)) return [entry];
     smallest = Math.min(smallest, entry.limit);
     if (distance + 1 >= smallest) return ahead.slice(-(distance + 1));

@@ -48,9 +48,7 @@ export interface Address {
   readonly port?: number;
 }
 
-interface IoredisOptions {
-  readonly host?: string;
-  readonly port?: number;
+interface IoredisOptions extends Address {
   readonly path?: string;
   readonly tls?: unknown;
   readonly name?: string;

@@ -222,11 +222,8 @@ export class NodeRedisGroupDriver implements RedisDriver, RedisNode {
 }
 
 function discard(client: NodeRedisSubscribable<NodeRedisGroup>): void {
-  try {
-    Promise.resolve(client.destroy()).catch(() => undefined);
-  } catch {
-    // The client is already closed.
-  }
+  // It fails if the client is already closed.
+  Promise.try(() => client.destroy()).catch(() => undefined);
 }
 
 /**

@@ -112,11 +112,7 @@ export class RedisConnection {
   watch(key: string): WatchedNode {
     const { connections } = this.readiness;
     if (this.#watched?.connections !== connections) this.#watched = { connections, nodes: new Map() };
-    const { nodes } = this.#watched;
-    const address = this.driver.nodeAddress?.(key);
-    const node = nodes.get(address) ?? new WatchedNode(this);
-    nodes.set(address, node);
-    return node;
+    return this.#watched.nodes.getOrInsertComputed(this.driver.nodeAddress?.(key), () => new WatchedNode(this));
   }
 
   /**

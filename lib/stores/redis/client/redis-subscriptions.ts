@@ -184,7 +184,7 @@ export class Subscriptions {
   /** Publishes a test message in the way that notifications are published, and waits for it. */
   async #test(): Promise<void> {
     const [subscriber, sent] = [this.#subscriber, this.#sent];
-    const channel = this.#confirmedChannel();
+    const channel = sent.keys().find((each) => sent.get(each));
     if (channel === undefined || this.#testing === subscriber) return;
     this.#testing = subscriber;
     const echo = new Promise<void>((resolve) => (this.#onEcho = resolve));
@@ -206,11 +206,6 @@ export class Subscriptions {
       if (this.#testing === subscriber) this.#testing = undefined;
       this.#testedAt = systemClock.now();
     }
-  }
-
-  #confirmedChannel(): string | undefined {
-    for (const [channel, isConfirmed] of this.#sent) if (isConfirmed) return channel;
-    return undefined;
   }
 
   /** Returns the number of subscribers, if it is known. */

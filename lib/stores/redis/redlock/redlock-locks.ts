@@ -228,10 +228,9 @@ class Retakes {
   /** Retakes the `missing` votes, unless the lock has ended. Must be called when the renewal starts. Never rejects. */
   async after(renewal: VoteRenewal, missing: Promise<readonly RedlockNode[]>): Promise<void> {
     const { owner } = renewal;
-    const holder = this.#holders.get(owner) ?? { unconfirmed: new Set(), isRetaking: false };
+    const holder = this.#holders.getOrInsert(owner, { unconfirmed: new Set(), isRetaking: false });
     if (holder.isRetaking) return;
     holder.isRetaking = true;
-    this.#holders.set(owner, holder);
     await Promise.allSettled((await missing).map((node) => this.#retake(renewal, holder, node)));
     holder.isRetaking = false;
     if (holder.unconfirmed.size === 0 && this.#holders.get(owner) === holder) this.#holders.delete(owner);

@@ -68,10 +68,6 @@ export class NodeFailure extends Error {
     super(cause.message);
     this.name = 'NodeFailure';
   }
-
-  get permanent(): boolean {
-    return !isRetryable(this.cause);
-  }
 }
 
 /** Whether a start-up check has failed because of the node's configuration, and not an outage. */

@@ -1,5 +1,5 @@
 import type { HolderInfo, StoreInspection } from '../../../core/contract/index.js';
-import { LockStoreError } from '../../../core/errors/index.js';
+import { isRetryable, LockStoreError } from '../../../core/errors/index.js';
 import { NodeFailure, type RedlockNode } from './redlock-node.js';
 import type { SeenVote, VoteReply } from './redlock-scripts.js';
 
@@ -118,7 +118,7 @@ export function holderSeen(quorum: QuorumCall<SeenVote | undefined>): StoreInspe
 
 /** Retryable unless permanent failures alone prevent a majority. */
 export function noQuorum({ failures, size }: QuorumCall<unknown>): LockStoreError {
-  const permanent = failures.filter((failure) => failure.permanent);
+  const permanent = failures.filter(({ cause }) => !isRetryable(cause));
   const cause = (permanent[0] ?? failures[0])?.cause;
   return new LockStoreError(
     `no quorum: ${failures.length} of ${size} nodes did not reply` + (cause ? `; ${cause.message}` : ''),

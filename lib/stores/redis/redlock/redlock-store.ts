@@ -183,13 +183,12 @@ class RedlockResources implements ClientResources {
   static async open(
     settings: RedlockSettings,
     { signal, onRetry }: Opening,
-    { warn, onEviction }: StoreListener,
+    listener: StoreListener,
   ): Promise<RedlockResources> {
-    const { sources, prefix, database, nodeTimeout, pollInterval, connectTimeout, allowDataLoss } = settings;
+    const { sources, prefix, connectTimeout } = settings;
     const keys = new RedlockKeys(prefix);
     const clientSettings = { callSite: CALL_SITE, connectTimeout };
-    const seen = new Map<string, RedlockNode>();
-    const nodeSettings = { keys, database, nodeTimeout, pollInterval, allowDataLoss, warn, onEviction, seen };
+    const nodeSettings = { ...settings, ...listener, keys, seen: new Map<string, RedlockNode>() };
     const nodes = await Promise.all(
       sources.map(async (source) => new RedlockNode(source, await driverFor(source, clientSettings), nodeSettings)),
     );

@@ -40,7 +40,7 @@ export class PendingWithdrawals {
     this.#isFlushing = true;
     try {
       while (this.#pending.size > 0) {
-        const oldest = [...this.#pending.values()].slice(0, WITHDRAWAL_BATCH_SIZE);
+        const oldest = this.#pending.values().take(WITHDRAWAL_BATCH_SIZE).toArray();
         await Promise.all(oldest.map((each) => this.#send(each)));
       }
     } catch {

@@ -74,9 +74,8 @@ class FenceCounters {
       if (found !== undefined) return found;
       const name = `{${this.prefix}#${this.#tried}}::fence`;
       this.#tried += 1;
-      const other = slotOf(name);
       // The first match wins, so that every process picks the same name.
-      if (!this.#names.has(other)) this.#names.set(other, name);
+      this.#names.getOrInsert(slotOf(name), name);
     }
   }
 }

@@ -202,9 +202,8 @@ class RedisRecords implements RecordStore {
     return (request) => {
       const id = lane + (this.#lifecycle.get().connections.driver.nodeAddress?.(`${this.#channel}:${key}`) ?? '');
       // Calls run, or queue for a lock, in the order of their grants.
-      const throttle = this.#throttles.get(id) ?? new Throttle(MAX_IN_FLIGHT, { isOrdered: lane !== 'completions' });
-      this.#throttles.set(id, throttle);
-      return throttle.run(signal, request);
+      const create = () => new Throttle(MAX_IN_FLIGHT, { isOrdered: lane !== 'completions' });
+      return this.#throttles.getOrInsertComputed(id, create).run(signal, request);
     };
   }
 
