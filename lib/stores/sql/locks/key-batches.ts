@@ -25,8 +25,7 @@ export class KeyBatches<Call, Result> {
   /** @param signal drops the call, unless its batch has started */
   run(key: string, call: Call, signal?: AbortSignal): Promise<Result> {
     return new Promise((resolve, reject) => {
-      const lane = this.#lanes.get(key) ?? { next: [], inFlight: 0 };
-      this.#lanes.set(key, lane);
+      const lane = this.#lanes.getOrInsertComputed(key, () => ({ next: [], inFlight: 0 }));
       if (lane.next.push({ call, signal, resolve, reject }) > 1 || lane.inFlight === this.maxInFlight) return;
       lane.inFlight += 1;
       // Calls that are made together share a batch.

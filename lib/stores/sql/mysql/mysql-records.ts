@@ -1,5 +1,5 @@
 import { duplicable, type RecordStore } from '../../../core/contract/index.js';
-import { bytes, deleteUnlocked, NOW, ON_PRIMARY, text } from '../../../sql-access/mysql-fragments.js';
+import { bytes, deleteUnlocked, later, NOW, ON_PRIMARY, text } from '../../../sql-access/mysql-fragments.js';
 import { DEFAULT_TABLES } from '../../../sql-access/table-names.js';
 import { acquired, EXPIRED_LEASE_RETENTION_MS, readRecordOptions } from '../../common/records.js';
 import { SqlRecords, type RecordStatements } from '../sql-records.js';
@@ -10,7 +10,7 @@ import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 /** The options of {@link mysqlRecords}. */
 export type MysqlRecordsOptions = Omit<MysqlStoreOptions, 'pollInterval'>;
 
-const LATER = `${NOW} + INTERVAL @ttl * 1000 MICROSECOND`;
+const LATER = later('@ttl');
 /** The insert id of an acquisition. Inserting a new row leaves it at 0. */
 const FOUND = { free: 0n, live: 1n, expiredLease: 2n };
 const sql = (source: string) => statement('question', source);
@@ -21,12 +21,10 @@ const sql = (source: string) => statement('question', source);
  * @throws LockOptionsError when an option is invalid
  */
 export function mysqlRecords(options: MysqlRecordsOptions): RecordStore {
-  return duplicable(() => createRecords(options));
-}
-
-function createRecords(options: MysqlRecordsOptions): RecordStore {
-  const settings = readRecordOptions(readMysqlOptions, options, 'mysqlRecords', { table: DEFAULT_TABLES.records });
-  return new SqlRecords(mysqlDatabase(settings), recordStatements);
+  return duplicable(() => {
+    const settings = readRecordOptions(readMysqlOptions, options, 'mysqlRecords', { table: DEFAULT_TABLES.records });
+    return new SqlRecords(mysqlDatabase(settings), recordStatements);
+  });
 }
 
 function recordStatements(table: string): RecordStatements {

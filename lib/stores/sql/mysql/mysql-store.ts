@@ -2,7 +2,7 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { mysqlDatabase } from './mysql-database.js';
 import { MysqlLocks } from './mysql-locks.js';
-import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './mysql-options.js';
+import { readMysqlOptions, type MysqlStoreOptions } from './mysql-options.js';
 
 /**
  * Creates a lock store for MySQL 8.0 or MariaDB 10.6, or later. A lock is a lease in a table, and occupies no
@@ -18,15 +18,14 @@ import { readMysqlOptions, type MysqlSettings, type MysqlStoreOptions } from './
  * @throws LockOptionsError when an option is invalid
  */
 export function mysqlStore(options: MysqlStoreOptions): LockStore {
-  return duplicable(() => createStore(readMysqlOptions(options)));
-}
-
-function createStore(settings: MysqlSettings): LockStore {
-  const database = mysqlDatabase(settings);
-  return serverStore(database, {
-    dialectOf: (names) => new MysqlLocks(names, database.pool.prepared),
-    wakeUp: 'poll',
-    pollInterval: settings.pollInterval,
-    fastPollInterval: settings.pollInterval,
+  return duplicable(() => {
+    const settings = readMysqlOptions(options);
+    const database = mysqlDatabase(settings);
+    return serverStore(database, {
+      dialectOf: (names) => new MysqlLocks(names, database.pool.prepared),
+      wakeUp: 'poll',
+      pollInterval: settings.pollInterval,
+      fastPollInterval: settings.pollInterval,
+    });
   });
 }

@@ -99,12 +99,7 @@ function portable(value: unknown): unknown {
 }
 
 function nameOf(text: string): string {
-  let name = names.get(text);
-  if (name === undefined) {
-    name = `lock_${hash('sha256', text).slice(0, 32)}`;
-    names.set(text, name);
-  }
-  return name;
+  return names.getOrInsertComputed(text, () => `lock_${hash('sha256', text).slice(0, 32)}`);
 }
 
 /** Resets the socket, so that buffered statements cannot reach the server later. */

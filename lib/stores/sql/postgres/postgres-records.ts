@@ -20,14 +20,12 @@ const sql = (text: string) => statement('dollar', text);
  * @throws LockOptionsError when an option is invalid
  */
 export function postgresRecords(options: PostgresRecordsOptions): RecordStore {
-  return duplicable(() => createRecords(options));
-}
-
-function createRecords(options: PostgresRecordsOptions): RecordStore {
-  const settings = readRecordOptions(readPostgresOptions, options, 'postgresRecords', {
-    table: DEFAULT_TABLES.records,
+  return duplicable(() => {
+    const settings = readRecordOptions(readPostgresOptions, options, 'postgresRecords', {
+      table: DEFAULT_TABLES.records,
+    });
+    return new SqlRecords(postgresDatabase(settings), (table) => recordStatements(table, settings.channel));
   });
-  return new SqlRecords(postgresDatabase(settings), (table) => recordStatements(table, settings.channel));
 }
 
 function recordStatements(table: string, channel: string): RecordStatements {

@@ -2,7 +2,7 @@ import { duplicable, type LockStore } from '../../../core/contract/index.js';
 import { serverStore } from '../locks/server-store.js';
 import { postgresDatabase } from './postgres-database.js';
 import { PostgresLocks } from './postgres-locks.js';
-import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions } from './postgres-options.js';
+import { readPostgresOptions, type PostgresStoreOptions } from './postgres-options.js';
 
 /**
  * Creates a lock store for PostgreSQL 12 or later. A lock is a lease in a table, and occupies no connection. Waiting
@@ -18,14 +18,13 @@ import { readPostgresOptions, type PostgresSettings, type PostgresStoreOptions }
  * @throws LockOptionsError when an option is invalid
  */
 export function postgresStore(options: PostgresStoreOptions): LockStore {
-  return duplicable(() => createStore(readPostgresOptions(options)));
-}
-
-function createStore(settings: PostgresSettings): LockStore {
-  return serverStore(postgresDatabase(settings), {
-    dialectOf: (names) => new PostgresLocks(names, settings.channel),
-    wakeUp: 'push',
-    pollInterval: settings.pollInterval,
-    fastPollInterval: 20,
+  return duplicable(() => {
+    const settings = readPostgresOptions(options);
+    return serverStore(postgresDatabase(settings), {
+      dialectOf: (names) => new PostgresLocks(names, settings.channel),
+      wakeUp: 'push',
+      pollInterval: settings.pollInterval,
+      fastPollInterval: 20,
+    });
   });
 }
