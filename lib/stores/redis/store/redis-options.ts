@@ -133,6 +133,7 @@ const RULES = {
 
 export interface RedisSettings extends Omit<Values<typeof RULES>, 'client' | 'url' | 'options'> {
   readonly source: ClientSource<RedisClient | RedisGroup>;
+  readonly callSite: string;
 }
 
 export function readRedisOptions(given: RedisStoreOptions, callSite: string = SHAPE.callSite): RedisSettings {
@@ -141,10 +142,8 @@ export function readRedisOptions(given: RedisStoreOptions, callSite: string = SH
   const shape = isAddressInOptions ? { callSite, example: SHAPE.example } : { ...SHAPE, callSite };
   const { client, url, options, ...settings } = readOptions(shape, RULES, given);
   if (settings.waitReplicas) refuseKeyPrefix(client, callSite);
-  return {
-    ...settings,
-    source: client === undefined ? readClientSettings(url, options, callSite) : { client },
-  };
+  const source = client === undefined ? readClientSettings(url, options, callSite) : { client };
+  return { ...settings, source, callSite };
 }
 
 function refuseKeyPrefix(client: object | undefined, callSite: string): void {

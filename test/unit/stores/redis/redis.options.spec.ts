@@ -33,7 +33,16 @@ describe('the options of redisStore', () => {
       pollInterval: 1_000,
       reservationTtl: 1_000,
       connectTimeout: 5_000,
+      callSite: 'redisStore',
     });
+  });
+
+  it.each([
+    ['redisStore', redisStore],
+    ['redisRecords', redisRecords],
+  ])('are reported under the name %s if the client rejects them', async (name, create) => {
+    const store = create({ url: 'redis://127.0.0.1:1', options: { protocol: 2, replyMapping: 'resp3' } });
+    await expect(store.open()).rejects.toThrow(`${name}: ioredis rejected the options`);
   });
 
   it.each([
