@@ -138,10 +138,10 @@ export class StoreConnections {
   }
 
   #judge(findings: readonly Findings[]): readonly string[] {
-    const { settings, profile } = this;
+    const { settings } = this;
     const risks = findings.flatMap((each) => each.risks);
     const incidents = settings.allowDataLoss ? [] : findings.flatMap((each) => each.incidents);
-    return [...checkRisks(risks, settings, profile.keeps === 'locks' ? 'redisStore' : 'redisRecords'), ...incidents];
+    return [...checkRisks(risks, settings, settings.callSite), ...incidents];
   }
 
   #examineAll(keeps: Kept): Promise<Findings[]> {
