@@ -6,7 +6,6 @@ export type Fenced = bigint | { readonly fencingToken: bigint };
 
 const MAX_TOKEN = 2n ** 63n - 1n;
 
-/** Returns the fencing token of `fenced`. @throws LockOptionsError when it is missing or out of range */
 export function tokenOf(fenced: Fenced, callSite: string): bigint {
   const token: unknown = typeof fenced === 'object' && (fenced as unknown) !== null ? fenced.fencingToken : fenced;
   if (typeof token === 'bigint' && token > 0n && token <= MAX_TOKEN) return token;
@@ -15,7 +14,7 @@ export function tokenOf(fenced: Fenced, callSite: string): bigint {
   );
 }
 
-/** Explains why `resource`, which stores the token `stored` (0 for none), has refused `token`. */
+/** @param stored the token that `resource` has, or 0 for none */
 export function fencedError(resource: string, token: bigint, stored: bigint): LockFencedError {
   const reason =
     stored > token

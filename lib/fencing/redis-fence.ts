@@ -16,29 +16,19 @@ export interface FencedKeyOptions {
 }
 
 /**
- * A Redis key as one holder accesses it. Commands are given without the key, which becomes their first argument.
- * Replies are not transformed: `HGETALL` returns a flat array. Errors of the client pass through unchanged. A command
- * with more than 7,998 further arguments is refused with a `LockOptionsError`. If you split it, each part is fenced,
- * but a later holder can take over between two of them.
+ * A Redis key as one holder accesses it. Commands are given without the key, and with at most 7,998 arguments. Replies
+ * and errors of the client pass through unchanged, so `HGETALL` returns a flat array.
  */
 export interface FencedKey {
   /**
    * Atomically stores the holder's token and runs a read command, such as `read('HGET', 'count')`. From then on,
-   * earlier holders cannot write the key. The key need not exist. Compute the write from this reply, never from an
-   * earlier read.
-   *
-   * @returns the reply of the command
+   * earlier holders cannot write the key, which need not exist. Compute the write from this reply.
    * @throws LockFencedError when a later holder has read the key
-   * @throws LockOptionsError when the command is not a known read command
-   * @throws LockUnavailableError when the reply is not understood
    */
   read(command: string, ...args: (string | number)[]): Promise<unknown>;
   /**
    * Runs a command, such as `write('HSET', 'count', 7)`, if the stored token is still the holder's.
-   *
-   * @returns the reply of the command
-   * @throws LockFencedError when a later holder has read the key, or the token is missing or has expired; nothing was
-   *   written
+   * @throws LockFencedError when a later holder has read the key, or the token is missing; nothing was written
    * @throws LockUnavailableError when the reply is not understood; the command may have run
    */
   write(command: string, ...args: (string | number)[]): Promise<unknown>;
@@ -73,17 +63,8 @@ return {1, reply}`;
 /**
  * Protects a read-modify-write of one Redis key against holders that have lost their lock: call `read()`, then
  * `write()`. The token is stored in `{key}::fencing-token`, or in `key::tagged-fencing-token` if the key has a hash
- * tag. On a cluster, the key needs a hash tag if it contains `}` or the client has a `keyPrefix`.
- *
- * If the token has expired or was evicted, writes are refused until the next `read()`. Fencing does not make Redis
- * durable: a failover can lose recent tokens and writes.
- *
- * @example
- * ```ts
- * const stock = fencedKey(redis, lock, 'stock:42');
- * const count = Number(await stock.read('GET'));
- * await stock.write('SET', count - 1);
- * ```
+ * tag. On a cluster, the key needs a hash tag if it contains `}` or the client has a `keyPrefix`. A failover of Redis
+ * can lose recent tokens and writes.
  * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
  */
 export function fencedKey(

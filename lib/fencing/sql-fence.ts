@@ -17,61 +17,35 @@ export interface FencedRowOptions {
 }
 
 /**
- * A row as one holder accesses it. `Row` describes the values of the driver: the column types of an ORM do not apply.
- * Errors of the driver, such as serialization failures, pass through unchanged.
- *
- * `Row` is not checked. A `BIGINT` or `NUMERIC` column usually arrives as a string, so convert it before you add to it:
- * with `Number()`, or above 2^53 with `BigInt()`.
+ * A row as one holder accesses it. Values and errors are those of the driver, and `Row` is not checked. A `BIGINT` or
+ * `NUMERIC` column usually arrives as a string, so convert it before you add to it.
  */
 export interface FencedRow<Row extends object = Record<string, unknown>> {
   /**
    * Stores the holder's token in the row and reads `columns`. From then on, earlier holders cannot update the row.
-   * Compute the update from this result, never from an earlier read.
-   *
-   * A missing row cannot store a token. Insert it with its initial values, ignoring a duplicate key, then read it.
-   *
-   * @returns the columns as the driver parses them, or `undefined` if the row does not exist
+   * Compute the update from this result.
+   * @returns `undefined` if the row is missing. Insert it, ignoring a duplicate key, and read it again
    * @throws LockFencedError when a later holder has read the row
-   * @throws LockOptionsError when `where` matches several rows, or the fence column cannot store the token
-   * @throws LockUnavailableError when the driver's result is not understood
    */
   read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;
   /**
-   * Writes `values` if the row still has the holder's token. One `read()` allows any number of updates.
-   *
-   * Pass JSON and arrays as strings, and a date as a string in the time zone of its column. better-sqlite3 takes
-   * neither dates nor booleans. An update that changes no value succeeds, with or without MySQL's `FOUND_ROWS` flag.
-   *
-   * @throws LockFencedError when the row was read by a later holder, was not read with this token, or does not exist;
-   *   nothing was written
-   * @throws LockOptionsError when `values` is empty, or contains `undefined`, an array or the fence column
+   * Writes `values` if the row still has the holder's token. One `read()` allows any number of updates. Pass JSON and
+   * arrays as strings, and a date as a string in the time zone of its column. better-sqlite3 takes no dates or
+   * booleans.
+   * @throws LockFencedError when the row does not have the token, or does not exist; nothing was written
    * @throws LockUnavailableError when the driver's result is not understood; the row may have been written
    */
   update(values: Partial<Row>): Promise<void>;
 }
 
 /**
- * Protects a read-modify-write of one row against holders that have lost their lock: call `read()`, then
- * `update()`. The token is stored in the row, so the two may use different connections, transactions or processes.
+ * Protects a read-modify-write of one row against holders that have lost their lock: call `read()`, then `update()`.
+ * The token is stored in the row, so the two may use different connections, transactions or processes. Keep your ORM
+ * from writing the fence and the protected columns.
  *
- * `db` must be the primary of PostgreSQL, MySQL, MariaDB, or SQLite 3.35 or later.
+ * Every isolation level is safe. After a serialization error, retry from `read()`.
  *
- * A transaction is optional. Call `read()` outside of one if the work is slow: it locks the row until the commit, so a
- * paused holder would block its successor. To protect other writes too, run them in one transaction with
- * `fencedRow(tx, …).update()`, and let its error roll the transaction back. Every isolation level is safe. Above
- * `READ COMMITTED`, either holder may get the database's serialization error instead; retry from `read()`.
- *
- * Keep your ORM from writing the fence and the protected columns. With `update: false`, TypeORM ignores a column in
- * `save()` and `update()`, but the `upsert()` of version 0.3 still writes it. MikroORM's `flush()` and Sequelize's
- * `save()` write only the properties that you have changed, but their `upsert()` writes all that it is given. Of the
- * ways to declare the column, only TypeORM's is tested.
- *
- * @example
- * ```ts
- * const account = fencedRow<Account>(dataSource, lock, { table: 'account', where: { id } });
- * const row = await account.read(['balance']);
- * if (row) await account.update({ balance: Number(row.balance) + 10 });
- * ```
+ * @param db the primary of PostgreSQL, MySQL, MariaDB, or SQLite 3.35 or later
  * @throws LockOptionsError when an argument is invalid, or the lock's store has no fencing tokens
  * @see https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
  */
@@ -94,7 +68,7 @@ const SYNTAX = {
 } as const;
 const NAME = /^[\p{L}\p{N}_$ -]+$/u;
 
-/** Adds a parameter to a statement and returns its placeholder. */
+/** Adds a parameter, and returns its placeholder. */
 type Bind = (value: unknown) => string;
 type ColumnValues = readonly (readonly [quotedColumn: string, value: unknown])[];
 
@@ -128,8 +102,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
         `UPDATE ${table} SET ${fence} = ${this.bindToken(bind)} ` +
         `WHERE ${this.bindKey(bind)} AND (${fence} IS NULL OR ${fence} <= ${this.bindToken(bind)})`,
     );
-    // No transaction is needed: a holder that gets in between the statements leaves its token, which is read with the
-    // data.
+    // No transaction is needed: a holder that gets in between leaves its token, which is read with the data.
     const found = await this.select(quoted);
     if (!found) return undefined;
     if (found.token === token) {
@@ -197,7 +170,7 @@ class SqlFence<Row extends object> implements FencedRow<Row> {
     return { token: BigInt(String(token)), values: quotedColumns.map((_, index) => row[`c${index}`]) };
   }
 
-  /** Runs an UPDATE and returns whether it affected a row. */
+  /** Returns whether the UPDATE affected a row. */
   private async execute(statement: (bind: Bind) => string): Promise<boolean> {
     // Every library returns rows, but not every one reports the count. MySQL has no RETURNING.
     if (this.db.dialect !== 'mysql')

@@ -32,7 +32,7 @@ const GIVEN: Readonly<Record<string, string>> = {
   'docs/guides/transports.md': `declare const grpcErrorOf: (error: Error) => { code: number; message: string };`,
   'docs/guides/observability.md': 'declare const id: number;',
   'docs/safety.md': `declare const lock: Lock; declare const db: Queryable; declare const redis: Redis;
-    declare const id: number;`,
+    declare const id: number; declare const url: string; declare class InternalServiceGuard {}`,
   'docs/stores/etcd.md': `import { Etcd3 } from 'etcd3'; declare const hosts: string[]; declare const client: Etcd3;
     declare const locks: LockService;`,
   'docs/stores/redlock.md': `declare const redlock: import('redlock').default;`,

@@ -3,22 +3,13 @@ import * as common from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Redis } from 'ioredis';
 import mysql from 'mysql2/promise';
-import { readFileSync } from 'node:fs';
 import pg from 'pg';
 import { DataSource } from 'typeorm';
 import { LockErrorCode, lockKey, LockService } from '../../../lib/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { postgresSchema } from '../../../lib/stores/sql/postgres/index.js';
 import { testLocks } from '../../../lib/testing/index.js';
-import {
-  blocksOf,
-  examples,
-  exampleWith,
-  pages,
-  runnable,
-  statements,
-  type Example,
-} from '../../support/documentation.js';
+import { examples, exampleWith, pages, runnable, statements, type Example } from '../../support/documentation.js';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { sharedMysql } from '../../../tools/servers/mysql-server.js';
 import { sharedPostgres } from '../../../tools/servers/postgres-server.js';
@@ -212,9 +203,8 @@ if (hasServer('postgres')) {
     }
 
     it.each(http1Platforms)('fencingFrom(): a service on %s refuses a stale caller', async (_, platform) => {
-      const file = 'lib/fencing/http-fence.ts';
-      const text = readFileSync(file, 'utf8').replaceAll(/^ \* ?/gm, '');
-      const [caller, service] = blocksOf({ file, text }) as [Example, Example];
+      const caller = exampleWith('fencingHeaders', 'docs/safety.md');
+      const service = exampleWith('fencingFrom', 'docs/safety.md');
       let isInternal = true;
       class InternalServiceGuard {
         canActivate = () => isInternal;
