@@ -29,129 +29,72 @@ export interface IdempotencyOutcome {
   /** The error, if the callback threw. */
   readonly error?: unknown;
   /**
-   * The status of a route handler's response, unless none was sent for this outcome.
-   *
-   * It is `undefined` if an interceptor responds before the method has ended, as a timeout does. If that outcome is
-   * recorded, its repeats receive status 410.
+   * The status of a route's response. It is `undefined` if an interceptor, such as a timeout, responded before the
+   * method ended. Recording that outcome makes its repeats fail with 410.
    */
   readonly status?: number | undefined;
 }
 
 export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
-  /**
-   * How long a result is kept and replayed to calls with the same key, at most 365 days. It needs a unit.
-   *
-   * @default '24h'
-   */
+  /** How long a result is kept and replayed, at most 365 days. It needs a unit. @default '24h' */
   readonly retain?: Duration;
   /**
-   * The lease time of a running call, at least 100 ms. The lease is renewed, so this is how long a crashed process
-   * blocks the key. Default: the `ttl` of a lock, which is 30 s, or 70 s on Redis Sentinel and Cluster, and 60 s on
+   * How long a crashed process blocks its key, at least 100 ms. A running call renews this lease, and cannot start if a
+   * round trip to the store takes two thirds of it. Default: 30 s, but 70 s on Redis Sentinel and Cluster, and 60 s on
    * MongoDB.
-   *
-   * No call starts while a round trip to the store takes two thirds of it or more. On a SQL store, a call that waits
-   * over a third of it for a connection needs another statement, to renew its lease, so raise it if you expect large
-   * bursts.
    */
   readonly lockTtl?: Duration;
   /**
-   * The maximum time that a call keeps its key, so that a hung callback cannot block it indefinitely. The callback is
-   * not interrupted, so **a repeated call can then run it a second time**. A late result is recorded only if no
-   * repeat has taken the key over.
-   *
-   * It counts from the acquisition of the key until the call begins to store its record, so it includes the wait for a
-   * `@DistributedLock()` below, and a handler's interceptors. A call that reaches it logs a warning, emits
-   * `possibleDuplicate`, and keeps its other locks. A shutdown no longer waits for it. If it fails later, its error is
-   * thrown, and the key stays as it is. If it succeeds:
-   *
-   * - If the key is free, its outcome is recorded as usual.
-   * - If a repeat has been recorded, the late call returns that result, but a route sends its own response.
-   * - If a repeat is running, the late call waits for it, for the longer of `wait` and `lockTtl`. After that, it
-   *   returns its own result without a record.
-   *
-   * It does not let an interceptor's `retry()` overtake a hung attempt of the same HTTP request, because both would
-   * write to one response. Decorate a service method for that.
-   *
+   * How long a call may keep its key, including its wait for a `@DistributedLock()` and a handler's interceptors. The
+   * callback is not interrupted, so **a repeat can then run it a second time**. A late result is recorded only if no
+   * repeat has taken the key.
    * @default Infinity
    */
   readonly maxHold?: Duration;
   /**
-   * How long to wait for a call in flight, or for a store that is busy or unavailable, before failing with
-   * `IdempotencyConflictError` or `LockUnavailableError`. `0` makes a single attempt. Default: 10 s more than the
-   * default of `lockTtl`, so that a repeated call outlasts the lease of a crashed process. For a decorated event
-   * handler, it is 5 min.
-   *
-   * Keep it above `lockTtl` plus the duration of the callback. A repeat that takes over also waits for the locks of the
-   * earlier call to expire, unless those have a `wait` of their own. On Redis, only a repeat that has waited for the
-   * lease knows that it takes over.
-   *
-   * A request whose client has disconnected keeps waiting, but newer requests go ahead of it. If the first call leaves
-   * no record, one waiting call runs, and the others keep waiting.
+   * How long to wait for a call in flight (409) or an unavailable store (503). `0` makes a single attempt. Keep it
+   * above `lockTtl` plus the duration of the callback, so that a repeat outlasts a crash. Default: 10 s more than the
+   * default of `lockTtl`, and 5 min on an event handler.
    */
   readonly wait?: Duration;
   /**
-   * The maximum number of calls in this process that may queue for the key behind the first one. Further calls fail
-   * with `IdempotencyConflictError` instead of waiting, or with `LockUnavailableError` if the store is failing.
-   *
-   * Such a call still receives a record that is complete. A store counts as failing if it has not replied for a second.
-   * Set `Infinity` if your own code makes many calls with one key, as in a `Promise.all()` over rows.
-   *
+   * How many calls in this process may queue for one key. Further calls receive a completed record, but fail instead of
+   * waiting for one. Set `Infinity` if your own code makes many calls with one key, as in a `Promise.all()`.
    * @default 100
    */
   readonly maxWaiters?: number;
   /**
    * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
-   * `IdempotencyMismatchError`. A class instance is refused with `LockOptionsError`, because its content may be hidden.
-   *
-   * The order of properties, and of the entries of maps and sets, does not matter. An `ObjectId` counts as its hex
-   * string. A property that is `undefined` counts as absent, so a deploy can add an optional field without a default.
+   * `IdempotencyMismatchError`. Class instances are refused, except `ObjectId`. The order of properties and of map and
+   * set entries is ignored, and so is a property that is `undefined`.
    */
   readonly fingerprint?: unknown;
   /** The name of the record store, if the module has several. @default 'default' */
   readonly store?: string;
-  /** A signal that cancels the wait. The call then rejects with the signal's reason. */
+  /** Cancels the wait. The call then rejects with the signal's reason. */
   readonly signal?: AbortSignal;
   /**
-   * Whether to record the outcome of a callback that has started. If not, the next call runs the callback again.
-   * Default: successes. Under a `header()` key, also responses with a 4xx status other than 401, 408, 423, 425, 429 and
-   * 499. If it throws, or returns `undefined` or a promise, an error is logged, and the default applies.
-   *
-   * For example, `({ error }) => !error || error instanceof ConflictException` also records a conflict. Outside HTTP,
-   * only Nest's built-in exception classes can be replayed, and after any other error repeats fail with status 410. On
-   * a route, a function that requires a successful `status` lets the method run again if an interceptor or the
-   * serialization has failed after it.
+   * Decides synchronously whether to record an outcome. If not, the next call runs the callback again. Outside HTTP,
+   * only Nest's built-in exceptions can be replayed. Default: successes, and under a `header()` key also 4xx responses
+   * other than 401, 408, 423, 425, 429 and 499.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
   /**
-   * Whether the call may run in a transaction of its caller, although a rollback leaves its record. Set it for work
-   * that a rollback does not undo either, such as a charge. Otherwise such a call is refused.
-   *
-   * A handler under a transaction interceptor does not need it, because its record waits for the commit.
-   *
+   * Whether the call may run in its caller's transaction, although a rollback leaves its record. Set it for work that a
+   * rollback does not undo either, such as a charge.
    * @default false
    */
   readonly ignoreTransaction?: boolean;
 }
 
 export interface IdempotencyEncryption {
-  /**
-   * The encryption keys by ID: 32 bytes each, as a Buffer or a base64 string. Keep an old key until its records have
-   * expired.
-   */
+  /** The keys by ID: 32 bytes each, as a Buffer or a base64 string. Keep a key until its records have expired. */
   readonly keys: Readonly<Record<string, Buffer | string>>;
-  /**
-   * The ID of the key that encrypts new records.
-   *
-   * To rotate a key, deploy three times. First add the new one to `keys`. Once all instances have it, make it
-   * `current`. Once the longest `retain` has passed, remove the old one.
-   */
+  /** The ID of the key that encrypts new records. Change it only once every instance has the new key. */
   readonly current: string;
   /**
-   * Whether to replay records that were stored before encryption was enabled. Otherwise their repeats fail with status
-   * 410. Remove it once they have expired, because anyone who can write to the store can forge such a record.
-   *
-   * During the deploy that enables encryption, old instances respond to repeats of new records with 410.
-   *
+   * Whether to replay records that were stored before encryption was enabled, instead of failing with 410. Remove it
+   * once they have expired, because anyone who can write to the store can forge such a record.
    * @default false
    */
   readonly allowUnencrypted?: boolean;
@@ -161,35 +104,22 @@ export interface IdempotencyModuleOptions extends Pick<
   IdempotencyOptions,
   'retain' | 'lockTtl' | 'maxHold' | 'wait' | 'maxWaiters' | 'storeIf' | 'ignoreTransaction'
 > {
-  /**
-   * The record store, such as `redisRecords({ url })` or `postgresRecords({ pool })`, or an object of named stores that
-   * includes `default`.
-   *
-   * A repeat takes one round trip, and a first run costs about as much as a locked call. Redis and PostgreSQL notify
-   * waiting calls, and MySQL, SQLite and MongoDB are polled. A second application on one store needs other operation
-   * names, or its own prefix or table.
-   */
+  /** The record store, such as `redisRecords({ url })`, or an object of named stores that includes `default`. */
   readonly records: RecordStore | Readonly<Record<string, RecordStore>>;
   /**
-   * Declares that the calls of this module have no key in common with those of another `IdempotencyModule.forRoot()` in
-   * the application. Otherwise both must have the same record stores.
+   * Declares that this module shares no key with another `IdempotencyModule.forRoot()` in the application. Otherwise
+   * both must have the same record stores.
    * @default false
    */
   readonly independent?: boolean;
   /**
-   * A function of the HTTP request that returns the ID of its caller: the default `scope` of routes and resolvers. A
-   * response is replayed only to the same caller. After a deploy that changes its results, a repeat of an earlier
-   * request receives status 422, or under `header()` runs the method again.
+   * Returns the ID of an HTTP request's caller: the default `scope` of routes and resolvers. After a deploy that
+   * changes its results, a repeat of an earlier request receives 422, or under `header()` runs the method again.
    */
   readonly scope?: IdempotencyScope;
   /**
-   * The largest result or response body that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls
-   * fail with status 410.
-   *
-   * The same happens if the store refuses a record of 64 kB or more, although it still renews the call's lease. A
-   * record is a third larger than its result, so MongoDB's limit of 16 MB allows about 12 MB. On MySQL, check
-   * `max_allowed_packet`.
-   *
+   * The largest result or response body that is stored, in bytes. A larger one is returned, but its repeats fail with
+   * 410. A record is a third larger than its result, so MongoDB allows about 12 MB.
    * @default 1_000_000
    */
   readonly maxSize?: number;
@@ -200,73 +130,61 @@ export interface IdempotencyModuleOptions extends Pick<
    */
   readonly replayHeaders?: readonly string[];
   /**
-   * How long the start-up retries a record store that is unreachable or not ready. The first failure after that time
-   * ends the start-up, so with `0` nothing is retried. A wrong password, database or option never is.
-   *
-   * The record stores are opened after the stores of `LockModule`, which has its own limit.
-   *
+   * How long the start-up retries a record store that is unreachable or not ready. A wrong password, database or option
+   * fails at once.
    * @default '30s'
    */
   readonly startupTimeout?: Duration;
   /**
-   * Whether to open each record store on first use instead of at bootstrap, so that the application starts even if one
-   * is unreachable. A call retries it for up to `wait`, as in any other outage. A wrong password is then noticed only
-   * at the first call.
+   * Whether to open each record store on first use, so that the application starts even if one is unreachable. A wrong
+   * password is then noticed only at the first call.
    * @default false
    */
   readonly lazyConnect?: boolean;
-  /**
-   * How long a call may wait, and how long `app.close()` waits for calls in progress, once the shutdown has begun.
-   * @default '8s'
-   */
+  /** How long a call may wait, and `app.close()` waits for running calls, once the shutdown has begun. @default '8s' */
   readonly shutdownTimeout?: Duration;
   /**
-   * Whether a SIGTERM that the application does not handle ends the process only once its calls have finished, within
-   * `shutdownTimeout`. New calls stay pending meanwhile. `false` applies to `LockModule` too.
+   * Whether an unhandled SIGTERM ends the process only once its calls have finished, within `shutdownTimeout`. New
+   * calls stay pending meanwhile. `false` applies to `LockModule` too.
    * @default true
    */
   readonly drainOnSigterm?: boolean;
   /**
-   * The keys for encrypting stored results with AES-256-GCM, as in `{ keys: { k1 }, current: 'k1' }`. Idempotency keys
-   * and fingerprints are not encrypted. Default: no encryption.
+   * Encrypts stored results with AES-256-GCM, but not their keys or fingerprints. An instance without it cannot replay
+   * encrypted records, so follow the steps under "Encryption" in the idempotency reference. Default: none.
    */
   readonly encryption?: IdempotencyEncryption;
   /**
    * The result of `openTelemetry()`, to count calls by outcome, and possible duplicates. Default: none.
-   *
    * @experimental The counters can change in any release.
    */
   readonly telemetry?: LockTelemetry;
   /**
-   * The clock for waits and renewals, for tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock
-   * of the process.
-   *
+   * The clock for waits and renewals in tests. Pass the same one to `memoryRecords()`. Default: the monotonic clock.
    * @experimental
    */
   readonly clock?: Clock;
   /**
-   * Whether a method whose key comes from the request runs without a record if there is no request, for unit tests.
-   * Otherwise such a call fails. `testIdempotency()` sets it.
+   * Whether a method whose key needs a request runs without a record if there is none. `testIdempotency()` sets it.
    * @default false
    */
   readonly allowDirectCalls?: boolean;
 }
 
 /**
- * The options of `IdempotencyModule.forRootAsync()`. Set `useFactory` to a function that returns the
- * {@link IdempotencyModuleOptions}, or `useClass` or `useExisting` to a class whose `createIdempotencyOptions()` does.
+ * The options of `IdempotencyModule.forRootAsync()`: `useFactory`, or `useClass` or `useExisting` with a class that has
+ * `createIdempotencyOptions()`.
  */
 export interface IdempotencyModuleAsyncOptions extends ConfigurableModuleAsyncOptions<
   IdempotencyModuleOptions,
   'createIdempotencyOptions'
 > {
-  /** Whether the module is global, so that other modules can use it without importing it. Default `true`. */
+  /** Whether other modules can use the module without importing it. @default true */
   readonly isGlobal?: boolean;
 }
 
 export const DEFAULT_STORE = 'default';
 
-/** The options that the module sets for all calls, and that a call can override. */
 const SHARED_RULES = {
   retain: rules.withDefault('24h', rules.duration(RETENTION)),
   lockTtl: rules.optional(rules.lifetime({ min: 100 })),
@@ -339,7 +257,7 @@ const MODULE_RULES = {
   clock: rules.withDefault(systemClock, rules.clock),
   allowDirectCalls: rules.withDefault(false, rules.bool),
   // From testIdempotency(). A reset changes the prefix of all record keys, because after a deletion, a call in flight
-  // would still block its key and store its record. As an option, it survives a spread that replaces `records`.
+  // would still store its record. As an option, it survives a spread that replaces `records`.
   reset: rules.optional(
     rules.check<{ readonly keyPrefix: string }>(
       'the function of testIdempotency()',
@@ -370,19 +288,14 @@ const SIGNAL = rules.optional(rules.check<AbortSignal>('an AbortSignal', (value)
 
 const CALL_EXAMPLE = "{ retain: '24h' }";
 
-/**
- * Returns the `fingerprint` option of `run()`.
- * @throws LockOptionsError if it is a function or a promise, instead of their value
- */
 export function readFingerprint(given: IdempotencyOptions, callSite: string): unknown {
   const { fingerprint } = requireOptions(given, callSite, CALL_EXAMPLE) as IdempotencyOptions;
   return checkFingerprint(fingerprint, callSite);
 }
 
 /**
- * Validates the other options of a call and merges them with the module defaults.
- *
- * @param ownNames the options that only `run()` or only the decorator has, which the error for a typo lists too
+ * Merges the options of a call, except `fingerprint`, with the module defaults.
+ * @param ownNames the further options that the error for a typo lists
  */
 export function readCallOptions(
   defaults: CallSettings,
@@ -401,7 +314,6 @@ export function readCallOptions(
   return { ...defaults, ...Object.fromEntries(set.map(([name]) => [name, read[name as keyof CallSettings]])) };
 }
 
-/** @throws LockOptionsError when an option of the decorator is invalid */
 export function checkCallOptions(given: IdempotencyOptions, callSite: string): void {
   readCallOptions({} as CallSettings, given, callSite, {
     ownNames: ['name', 'shared', 'scope', 'webhook'],

@@ -60,10 +60,7 @@ const definition = new ConfigurableModuleBuilder<IdempotencyModuleOptions>({ mod
   }))
   .build();
 
-/**
- * The injection token of the module's options, for tests that replace them:
- * `.overrideProvider(IDEMPOTENCY_MODULE_OPTIONS).useValue(testIdempotency())`.
- */
+/** The injection token of the module's options, which a test can override with `testIdempotency()`. */
 export const IDEMPOTENCY_MODULE_OPTIONS: string | symbol = definition.MODULE_OPTIONS_TOKEN;
 
 @Injectable()
@@ -82,7 +79,6 @@ class IdempotencyStartup implements OnModuleInit, StartupParticipant {
     return this.shutdown.closeOnFailure(() => this.runtime.start());
   }
 
-  /** @throws LockOptionsError for an unsupported use of `@Idempotent()`, or another module with different stores */
   afterInit(): void {
     requireSharedStores(this.discovery, IdempotencyRuntimeRef, 'a call can run twice');
     checkIdempotentMethods(this.discovery, this.scanner, this.runtime);
@@ -120,10 +116,7 @@ function configuredProviders(): Provider[] {
   ];
 }
 
-/**
- * Enables `@Idempotent()` and `IdempotencyService`. Import `IdempotencyModule.forRoot({ records: redisRecords({ url })
- * })` once, in the root module.
- */
+/** Enables `@Idempotent()` and `IdempotencyService`. Import `forRoot({ records })` once, in the root module. */
 @Module({
   providers: [
     forwardService('IdempotencyModule', '{ records }', {
@@ -135,18 +128,14 @@ function configuredProviders(): Provider[] {
   exports: [IdempotencyService],
 })
 export class IdempotencyModule extends definition.ConfigurableModuleClass {
-  /**
-   * Configures the module with options from a factory, which can inject providers such as `ConfigService`.
-   *
-   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set
-   */
+  /** Configures the module with options from a factory, which can inject providers such as `ConfigService`. */
   static override forRootAsync(options: IdempotencyModuleAsyncOptions): DynamicModule {
     requireOptionsSource('IdempotencyModule', '{ records: redisRecords({ url }) }', options);
     return super.forRootAsync(options);
   }
 }
 
-/** Rejects unsupported uses of `@Idempotent()` that can be detected only after all decorators have been applied. */
+/** Rejects the unsupported uses of `@Idempotent()` that show only after all decorators have been applied. */
 function checkIdempotentMethods(
   discovery: DiscoveryService,
   scanner: MetadataScanner,

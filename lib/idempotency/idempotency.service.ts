@@ -28,23 +28,16 @@ export class IdempotencyService {
   constructor(@Inject(IdempotencyRuntime) private readonly runtime: IdempotencyRuntime) {}
 
   /**
-   * Runs `callback`, or returns the recorded result of an earlier call with the same key. Concurrent calls wait for the
-   * first one. The result must be plain data, unless `serialize` and `deserialize` are set. Keys are separate from
-   * those of `@Idempotent()` methods. If the callback throws, nothing is recorded, and the next call runs it again.
+   * Runs `callback`, or returns the result of an earlier call with the same key. The result must be plain data, unless
+   * `serialize` and `deserialize` are set. Keys are separate from those of `@Idempotent()` methods.
    *
-   * If the process crashes between the effect and the record, the next call runs the callback again. Pass the key to
-   * external services too, or use `onceInTransaction()` for effects in your database.
+   * If the callback throws, or the process crashes before the record is stored, the next call runs it again.
    *
-   * A call that the callback makes with the same key, as in a recursive retry, fails with `LockOptionsError`. Retry in
-   * a loop instead.
-   *
-   * @throws IdempotencyConflictError if the first call does not end within `wait`, or `maxWaiters` calls are waiting
+   * @throws IdempotencyConflictError if the first call outlasts `wait`, or `maxWaiters` calls are waiting
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
-   * @throws IdempotencyNotReplayableError if the callback has completed before, but its result could not be stored
-   * @throws LockUnavailableError if the record store is unavailable; the callback has not run
-   * @throws LockOptionsError if `callback` returns an Observable or an async generator, as for
-   *   `LockService.withLock()`. The callback has run by then, so repeated calls fail until `forget()` is called
-   * @throws LockOptionsError in an open transaction, unless `ignoreTransaction` is set. Use `onceInTransaction()` there
+   * @throws IdempotencyNotReplayableError if the earlier result could not be stored or read
+   * @throws LockUnavailableError if the store is unavailable; the callback has not run
+   * @throws LockOptionsError in an open transaction, or if `callback` returns a stream or reuses the key
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;
@@ -64,18 +57,12 @@ export class IdempotencyService {
   }
 
   /**
-   * Returns the record of `run()` or of an `@Idempotent()` method, or `undefined` if the key has none.
+   * Returns the record of `run()` or of an `@Idempotent()` method, but not of `onceInTransaction()`.
    *
-   * Without `operation`, it tries `run()`, the operations of this application, and every template whose placeholders
-   * stand between the key's colons. It does not see the records of `onceInTransaction()`.
-   *
-   * Build the key with `lockKey` if an ID can contain a colon. An ID in upper and in lower case, and a header with and
-   * without quotes, find the same record. Pass an ID in mixed case as it was sent.
-   *
-   * @param key the key of the call, such as `refund:7`. For a `header()` key, either the value of the header, with
-   *   `operation` and `scope`, or the JSON array that logs and events show
-   * @throws LockOptionsError if several operations have a record for the key, or the store cannot read records
-   * @throws LockUnavailableError if the record store is unavailable
+   * @param key such as `refund:7`. Build it with `lockKey` if an ID can contain a colon, and pass a mixed-case ID as it
+   * was sent. For `header()`, the header's value, or the JSON array that logs show
+   * @throws LockOptionsError if several operations have a record for the key
+   * @throws LockUnavailableError if the store is unavailable
    */
   async inspect(key: string, options: IdempotencyRecordOptions = {}): Promise<IdempotencyRecord | undefined> {
     const { found } = await this.find(key, options, 'inspect()');
@@ -83,12 +70,9 @@ export class IdempotencyService {
   }
 
   /**
-   * Deletes the completed record that {@link inspect} would return, so that the next call with its key runs again.
-   *
-   * @returns whether there was a record
-   * @throws IdempotencyConflictError if the call is still running. Its record is kept
-   * @throws LockOptionsError if several operations have a record for the key, or the store cannot delete records
-   * @throws LockUnavailableError if the record store is unavailable; the record may have been deleted
+   * Deletes the record that {@link inspect} finds, so that the next call runs again. Returns whether there was one.
+   * @throws IdempotencyConflictError if the call is still running; its record is kept
+   * @throws LockUnavailableError if the store is unavailable; the record may have been deleted
    */
   async forget(key: string, options: IdempotencyRecordOptions = {}): Promise<boolean> {
     const { lookup, found } = await this.find(key, options, 'forget()');
@@ -96,11 +80,8 @@ export class IdempotencyService {
   }
 
   /**
-   * Subscribes to an event of `run()` and of all `@Idempotent()` methods in this application. An error thrown by the
-   * listener is logged, and does not affect the call.
-   *
-   * @returns a function that unsubscribes
-   * @throws LockOptionsError if the event is unknown, or `listener` is not a function
+   * Subscribes to an event of `run()` and of all `@Idempotent()` methods, and returns a function that unsubscribes. An
+   * error of the listener is logged, and does not affect the call.
    * @experimental It can change in any release.
    */
   on<E extends IdempotencyEventName>(event: E, listener: IdempotencyEventListener<E>): () => void {

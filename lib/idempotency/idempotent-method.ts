@@ -33,14 +33,13 @@ interface IdempotentMethod extends Declaration {
   readonly options: IdempotencyOptions;
   /** The parameters that neither its template nor a fingerprint covers. */
   readonly uncompared: readonly string[];
-  /** Whether the key is read from the request. */
   readonly needsRequest: boolean;
   /** Returns the method with all of its decorators, once the class is defined. */
   readonly declared: () => object;
   readonly readIncoming: ReadIncoming;
 }
 
-/** The identity of each request, by its response. An interceptor can retry a handler that has modified the request. */
+/** The identity of each request, by response: an interceptor can retry a handler that has modified the request. */
 const identities = new WeakMap<object, CallIdentity>();
 
 const METADATA = Symbol.for('nestjs-distributed-lock:idempotent');
@@ -53,10 +52,7 @@ export function markIdempotent(prototype: object, name: string | symbol, method:
 export const idempotentMethodOf = (method: object): IdempotentMethod | undefined =>
   Reflect.getMetadata(METADATA, method) as IdempotentMethod | undefined;
 
-/**
- * Like {@link idempotentMethodOf}, but also finds a use below a decorator that replaces the function without copying
- * its metadata.
- */
+/** Also finds a use below a decorator that replaces the function without copying its metadata. */
 export function idempotentMethodIn(prototype: object | null, name: string): IdempotentMethod | undefined {
   const owner = declaringPrototype(prototype, name);
   return owner ? (Reflect.getOwnMetadata(METADATA, owner, name) as IdempotentMethod | undefined) : undefined;
@@ -134,7 +130,7 @@ export function wrap(
   };
 }
 
-/** Checks a call that has no request. The start-up checks most of this too, but not in lazily loaded modules. */
+/** Checks a call that has no request, because the start-up checks do not see lazily loaded modules. */
 function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirectCalls: boolean): void {
   const { name, headerKey, needsRequest, callSite } = idempotent;
   const method = idempotent.declared();
@@ -149,14 +145,14 @@ function checkDirectCall(idempotent: IdempotentMethod, self: object, allowDirect
   );
 }
 
-/** A request that has finished is only the lingering async context of other work, such as a consumer. */
+/** A finished request is only the lingering async context of other work, such as a consumer. */
 function isAwaitedOverHttp({ hasFinished, routeHandler, context }: CurrentRequest): boolean {
   return !hasFinished && (routeHandler !== undefined || context.getType<string>() === 'graphql');
 }
 
 /**
- * Skips a handler whose caller has received an error during the wait, so that a retry runs it. A run now could not be
- * replayed. An event still runs, because its sender receives no error, and may never retry.
+ * Skips a handler whose caller has received an error during the wait, because that run could not be replayed. An event
+ * still runs: its sender receives no error, and may never retry.
  */
 function unlessFailed(call: IdempotentCall, request: CurrentRequest): IdempotentCall {
   if (isEventHandler(request.context.getHandler())) return call;
@@ -168,7 +164,7 @@ function unlessFailed(call: IdempotentCall, request: CurrentRequest): Idempotent
   };
 }
 
-/** Returns the execution context of a route, unless its handler is calling itself. */
+/** Returns nothing if the handler is calling itself. */
 function requestOf({ context }: CurrentRequest): ExecutionContext | undefined {
   return isInsideHandler(context.getArgByIndex(1)) ? undefined : context;
 }

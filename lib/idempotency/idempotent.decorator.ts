@@ -24,53 +24,42 @@ import { IDEMPOTENCY_RUNTIME, IdempotencyRuntimeRef } from './records/idempotenc
 
 export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint' | 'signal'> {
   /**
-   * The name of the operation, which keeps its records apart from those of other methods. It is required for a key
-   * function. Default: the template, without the names of its arguments. If a class is provided several times,
-   * distinguish its instances with a property, as in `'sync:<this.region>'`. A new name starts without records.
-   *
-   * Transient, request-scoped and lazily loaded instances of a class count as one operation, so they need such a
-   * property too if they do different work.
+   * The name of the operation, which keeps its records apart from those of other methods. A key function requires it,
+   * and a new name starts without records. It can contain properties, as in `'sync:<this.region>'`. Default: the
+   * template, without the names of its arguments.
    */
   readonly name?: string;
   /**
-   * Whether other methods, or other instances of the class, may have the same name, so that only one of them runs for a
-   * key. All of them must set it. Otherwise a repeated name is an error.
+   * Whether other methods or instances may have the same name, so that only one of them runs for a key. All of them
+   * must set it.
    * @default false
    */
   readonly shared?: boolean;
   /**
    * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same ID, or with
-   * `'global'` everybody who has the key. Any other caller receives status 422. Include the tenant if a user can act
-   * for several. Default: the `scope` of the module, except on a message handler. A handler that replies needs one of
-   * them.
+   * `'global'` everybody. Others receive 422. Default: the `scope` of the module, except on a message handler.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**
-   * A function of the method's arguments that returns the plain data that a repeated call must have in common with the
-   * first, or `null` for none. A service method needs it if its template leaves out a parameter.
+   * A function of the method's arguments that returns what a repeat must have in common with the first call, or `null`
+   * for nothing. A service method needs it if its template leaves out a parameter. On a handler, it replaces the
+   * comparison of the request's content, unless it returns `undefined`.
    *
-   * On a handler, it replaces the default, which is the content: the parameters of the path and the host, the query,
-   * the body and multer's uploads, the arguments of a resolver, or the payload of a message. That is read after the
-   * pipes, so a pipe that adds a timestamp must return a copy. If it is not parsed by then, the request receives status
-   * 415.
-   *
-   * The data is compared like {@link IdempotencyOptions.fingerprint}. Convert a DTO with `{ ...dto }`, or with
-   * `instanceToPlain(dto)` if it is nested. If the function returns `undefined`, a handler compares its content, and
-   * any other method fails with `LockOptionsError`.
+   * Return plain data, as for {@link IdempotencyOptions.fingerprint}: convert a DTO with `{ ...dto }`, or with
+   * `instanceToPlain(dto)` if it is nested.
    */
   readonly fingerprint?: (...args: never[]) => unknown;
   /**
-   * Declares that the route receives the events of a provider, and that the key is an event's ID. It then has no
-   * caller, compares no content, and records only successes. A `scope`, `fingerprint` or `storeIf` beside it still
-   * applies, but not those of the module. Verify the signature in a guard.
+   * Declares that the key is the ID of a provider's event. By default, the route then has no caller, compares no
+   * content, and records only successes. Verify the signature in a guard.
    * @default false
    */
   readonly webhook?: boolean;
 }
 
 /**
- * An overload that makes a `void` method a compile error: its callers would not await it, so a conflict would be an
- * unhandled rejection. Unlike a constraint, it leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
+ * Makes a `void` method a compile error: its callers would not await it, so a conflict would be an unhandled rejection.
+ * Unlike a constraint, this overload leaves the decorator a `MethodDecorator`, for `applyDecorators()`.
  */
 type RefusesVoid = <M extends (...args: never[]) => unknown>(
   target: object,
@@ -89,7 +78,6 @@ interface Use {
   readonly key: Key;
   readonly options: IdempotentOptions;
   readonly callSite: string;
-  /** Whether the decorator is on the class. */
   readonly isOfController?: boolean;
 }
 
@@ -98,65 +86,25 @@ const EXAMPLE_USES = "@Idempotent('pay:<callback.id>') or, for a key that the cl
 const isHeaderKey = (key: unknown): key is HeaderKey => isObject(key) && 'header' in key;
 
 /**
- * Runs a route once for each key that its client sends. On a controller, it covers every route that writes, unless that
- * has an `@Idempotent()` of its own.
- *
- * That includes inherited routes, and the requests to an `@All()` route that write. A subclass that adds such routes
- * needs the decorator too. If other code calls a route that its controller covers, it runs without a record of its own.
- * With the decorator on the method, such a call fails.
- *
- * {@link header} describes the key, and the overload for templates how responses are recorded.
+ * Runs a route once for each key that its client sends in a {@link header}. On a controller, it covers every route that
+ * writes and has no `@Idempotent()` of its own, including inherited routes and `@All()`. If other code calls such a
+ * route, it runs without a record. With the decorator on the method, that call fails.
  */
 export function Idempotent(key: HeaderKey, options?: IdempotentOptions): RefusesVoid & MethodDecorator & ClassDecorator;
 /** Exempts a route from the `@Idempotent()` of its controller. */
 export function Idempotent(key: false): MethodDecorator;
 /**
- * Runs the method once per key. Concurrent calls wait for the first one. A route handler replays the response that was
- * sent. Any other method replays its result, which must be plain data unless `serialize` and `deserialize` are set.
+ * Runs the method once per key. Repeats wait for the first call, and receive its response or its result, which must be
+ * plain data unless `serialize` and `deserialize` are set. A handler replays only to the same `scope` with the same
+ * content, and otherwise responds with 422.
  *
- * A handler replays only to the same `scope` with the same content. Any other request with the key receives status 422.
- *
- * A failure is not recorded, so the next call runs the method again. The exception is a 4xx response under a
- * {@link header} key.
- *
- * Each method has its own records. A template names the operation, and a key function needs the option `name`.
+ * If the method throws, or the process crashes before the record is stored, the next call runs it again.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *
- * A UUID or an ObjectId is one key in upper and in lower case.
- *
- * On a route, a request receives status 400 if a value of its key is missing, an unsafe integer or too long. It
- * receives 500 if a key, scope or fingerprint function throws, so check the input in a guard or a pipe, or read it with
- * `?.`.
- *
- * A method whose declared return type is a stream is refused. If it returns an Observable nevertheless, the last value
- * is its result. With several values, the call fails after the work, and repeats receive status 410. That does not
- * apply to a route, a resolver or an event handler.
- *
- * On Express, Fastify and `@nestjs/platform-node`, a response is recorded after serializers and filters, and ends after
- * the record is stored, unless the handler sends it itself. Compression middleware and Fastify's `onSend` hooks run
- * again for a replay.
- *
- * If a route streams through `@Res()`, use `await pipeline(source, res)`, or call `res.destroy()` when the stream
- * fails. Otherwise the client can take a truncated body for a success. From version 12.8, Nest aborts the response of a
- * handler that throws, after 5 s if only headers were sent. It receives the error only after the record store has
- * replied, however, so a `finally` block can end the stream first.
- *
- * If an interceptor fails after the method, as in a failed commit, repeats receive status 410. A route runs again
- * instead if the error becomes a final 4xx response, such as 404 or 409, unless it has a `header()` key. An
- * interceptor's `retry()` runs a failed method again. After a `timeout()`, it receives the first run's result on a
- * route, and 410 elsewhere.
- *
- * On a resolver or a message handler, a failed interceptor is noticed only by its error. The call is recorded as a
- * success if that interceptor turns its own error into a value, or a global one does that to the error of another
- * global one. Convert errors in an exception filter instead. For the handlers of other libraries, such as
- * `@RabbitSubscribe()`, decorate a service method that contains the transaction.
- *
- * @param key a template (`'pay:<callback.id>'`) or a function, as for `@DistributedLock`, or {@link header} for a key
- *   that the client sends
- * @throws LockKeyError, LockOptionsError when the class is defined or the application starts, for an unsupported use
- * @experimental On GraphQL, WebSocket and microservice handlers, its behaviour can change in any release. It is stable
- *   on HTTP routes and on the methods of services.
+ * @param key a template such as `'pay:<callback.id>'`, a function, or {@link header}
+ * @throws LockKeyError, LockOptionsError at class definition or start-up, for an unsupported use
+ * @experimental On GraphQL, WebSocket and microservice handlers. It is stable on HTTP routes and services.
  */
 export function Idempotent(
   key: string | HeaderKey | ((...args: never[]) => string),
@@ -236,13 +184,13 @@ function decorate(use: Use, target: object, name: string | symbol, descriptor: P
   describeRoute(target, name, [400, 409, 410, 422, 503], settings.headerKey);
 }
 
-/** Leaves out a `GET` request to an `@All()` route, and the call of one route by another, which has the record. */
+/** Skips a `GET` request to an `@All()` route, and a call from another route, which has the record. */
 function forWrites(identify: Identify): Identify {
   return async (call) =>
     isWriteMethod(call.request?.getArgByIndex<HttpRequest>(0).method) ? identify(call) : undefined;
 }
 
-/** A sender repeats its event after any other outcome, with the same key. */
+/** The sender of a webhook repeats its event after any other outcome, with the same key. */
 const isSuccess = ({ error, status = 200 }: IdempotencyOutcome): boolean => !error && status < 400;
 
 function readDecoratorOptions(given: IdempotentOptions, callSite: string) {

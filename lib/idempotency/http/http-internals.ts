@@ -1,6 +1,5 @@
 // Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one
-// request are patched, so other routes pay nothing. Both happen after serialization, and before compression middleware
-// and `onSend` hooks, which run for replays too.
+// request are patched. The patches run after serialization, and before compression middleware and `onSend` hooks.
 import { hasMethod, isObject } from '../../core/options/index.js';
 import { notReplayable, type NotReplayable, type StoredResponse } from '../records/outcome.js';
 
@@ -59,14 +58,13 @@ const STREAM = Symbol('stream');
 
 const rawOf = (response: HttpResponse): NodeResponse => ('raw' in response ? response.raw : response);
 
-/** Converts a long body in the arguments of `end()` to a buffer, because many responses can be pending at once. */
+/** Moves a long body in the arguments of `end()` off the heap, because many responses can be pending at once. */
 function offHeap(args: unknown[]): unknown[] {
   const [chunk, encoding] = args;
   if (typeof chunk !== 'string' || chunk.length <= MAX_BODY_ON_HEAP) return args;
   return args.with(0, Buffer.from(chunk, typeof encoding === 'string' ? (encoding as BufferEncoding) : undefined));
 }
 
-/** @returns a function that removes the listener */
 export function whenClosed(response: HttpResponse, listener: () => void): () => void {
   const raw = rawOf(response);
   if (raw.destroyed === true || raw.stream?.destroyed === true) listener();
@@ -74,9 +72,7 @@ export function whenClosed(response: HttpResponse, listener: () => void): () => 
   return () => void raw.off('close', listener);
 }
 
-/**
- * Calls `listener` once, when the response is sent. If it returns a promise, the end of the response waits for that.
- */
+/** Calls `listener` once, when the response is sent. If it returns a promise, the end of the response waits. */
 export function observeResponse(
   response: HttpResponse,
   extraHeaders: readonly string[],
@@ -158,7 +154,7 @@ function observeSerializer(reply: FastifyReply, report: (body: unknown) => void)
   });
 }
 
-/** Normalizes the last argument of `writeHead()`: an object, or a list of names and values. */
+/** The last argument of `writeHead()` is an object, or a list of names and values. */
 function headersOf(argument: unknown): Headers {
   if (!isObject(argument)) return {};
   const list: unknown[] =
@@ -213,7 +209,7 @@ export function replaceResponse(response: HttpResponse, stored: StoredResponse):
     return send.call(response, stored.body);
   };
   Object.assign(raw, { writeHead: () => raw, write: () => true, end: sendStored });
-  // Fastify passes an error to its error handler, which calls send() again.
+  // The error handler calls send() again.
   if ('raw' in response)
     response.send = (payload) => (payload instanceof Error ? send.call(response, payload) : sendStored());
 }

@@ -23,7 +23,7 @@ import {
 } from '../records/outcome.js';
 import { observeResponse, replaceResponse, whenClosed, type HttpResponse } from './http-internals.js';
 
-/** The time that interceptors and filters get to produce a response for a client that has disconnected. */
+/** The time that interceptors and filters get to produce a response after the client has disconnected. */
 const DISCONNECT_GRACE_MS = 2_000;
 
 /** Unauthorized, Request Timeout, Locked, Too Early, Too Many Requests, Client Closed Request. */
@@ -33,18 +33,14 @@ const isRetryableStatus = (status: number): boolean => status >= 500 || TRANSIEN
 const isRefusalStatus = (status: number): boolean => status >= 400 && !isRetryableStatus(status);
 
 export interface RouteCall extends IdempotentCall {
-  /**
-   * Whether a final 4xx response is recorded. A client can try again with a new `header()` key, but the key of a
-   * payment or an order never changes.
-   */
+  /** Whether a final 4xx response is recorded. A client can retry with a new `header()` key, but not a new order ID. */
   readonly recordsRefusals: boolean;
 }
 
 /**
- * Ends a repeated HTTP request without a handler result. The client receives the recorded response, whatever
- * interceptors and filters make of this exception. Code that logs every exception should ignore it.
- *
- * So should an interceptor's `retry()`, which would delay the replay, and without a limit would never end.
+ * Ends a repeated HTTP request. The client receives the recorded response, whatever interceptors and filters make of
+ * this exception. Ignore it when you log exceptions, and in an interceptor's `retry()`, which would delay the replay,
+ * or without a limit never end.
  */
 export class IdempotentReplay extends HttpException {
   constructor(status: number) {
@@ -52,7 +48,6 @@ export class IdempotentReplay extends HttpException {
   }
 }
 
-/** The response that resulted from an execution. */
 interface Sent {
   readonly content: StoredResponse | NotReplayable;
   readonly status?: number;
@@ -65,24 +60,22 @@ const NO_RESPONSE: Sent = { content: notReplayable('no response was sent') };
 
 /** One call of a handler. An interceptor that retries makes several for one request. */
 interface Attempt {
-  /** Loses a delivered result when the response is sent, because that can then wait for its record. */
+  /** A delivered result is dropped when the response is sent, to free its memory while the record is written. */
   execution: Execution;
   /** Whether the interceptors received the outcome. Otherwise the response does not result from it. */
   delivered?: boolean;
-  /** Ends the wait for the response. Absent for a replay, and if a response was sent while the handler ran. */
+  /** Ends the wait for the response. Absent for a replay, and if the response was already sent. */
   readonly giveUp?: () => Promise<unknown>;
 }
 
 const handling = new AsyncContext<HttpResponse>();
 const lastAttempts = new WeakMap<HttpResponse, Promise<Attempt>>();
 
-/** Whether the caller is any idempotent route handler, or code that it called. */
 export const isInsideAnyHandler = (): boolean => handling.get() !== undefined;
 
-/** Whether the caller is the idempotent handler of this response, or code that it called. */
 export const isInsideHandler = (response: HttpResponse): boolean => handling.get() === response;
 
-/** Runs or replays a route handler. Its outcome is the response, which exists only after this function has returned. */
+/** The response exists only after this function has returned. */
 export async function runRequest(
   runtime: IdempotencyRuntime,
   call: RouteCall,
@@ -118,7 +111,7 @@ async function replayOrExecute(
   const isRequestBodyDiscarded = watchRequestBody(request.context);
   // A global interceptor that awaits the handler does not pass on the unsubscription of a timeout.
   const isPreempted = (): boolean => request.state !== 'active' || hasSentError(request.context);
-  // Such a request will not run, so it must not take the store's time from those that can.
+  // A preempted request will not run, so it must not keep the store busy.
   const cancellation: Cancellation = (cancel) => {
     const check = (): void => {
       if (isPreempted()) cancel(new RequestAbandoned());
@@ -159,8 +152,8 @@ async function executeAndRecord(
   // While the handler runs, the response is not delayed: the handler may be waiting for it.
   let onSent = (content: Sent['content'], status: number): Promise<unknown> | undefined => {
     const byHandler = isInsideHandler(response);
-    // A response sent outside the handler's async context may still be the handler's, since callbacks can lose the
-    // context. It is attributed to an interceptor only if the request has ended or the status is retryable.
+    // A response from outside the handler's async context may still be the handler's, since callbacks can lose the
+    // context. It counts as an interceptor's only if the request has ended or the status is retryable.
     sent =
       byHandler || (request.state === 'active' && !isRetryableStatus(status))
         ? { content, status, byHandler }
@@ -203,7 +196,7 @@ async function executeAndRecord(
   return attempt;
 }
 
-/** Records the response, or frees the key. An async function would keep the result and the body meanwhile. */
+/** Records the response, or frees the key. Not async, which would retain the result and the body meanwhile. */
 function settle(call: RouteCall, acquisition: Acquisition, execution: Execution, sent: Sent): Promise<unknown> {
   const { state, outcome } = execution;
   const { content, status } = sent;

@@ -18,11 +18,7 @@ export function optOut(prototype: object, name: string | symbol): void {
   Reflect.defineMetadata(OPTED_OUT, true, prototype, name);
 }
 
-/**
- * Marks a controller as covered, and returns the names of the routes to decorate.
- *
- * @throws LockOptionsError if it has no route that writes
- */
+/** Returns the names of the routes to decorate. */
 export function coverController(prototype: object, callSite: string): string[] {
   const routes = writeRoutesOf(prototype);
   if (routes.length === 0)
@@ -31,7 +27,6 @@ export function coverController(prototype: object, callSite: string): string[] {
   return routes.filter((name) => isUndecided(prototype, name));
 }
 
-/** @throws LockOptionsError if a subclass or a later decorator has added a route to a covered controller */
 export function refuseUncoveredRoutes(prototype: object | null): void {
   if (!prototype || !Reflect.hasMetadata(COVERED, prototype)) return;
   const uncovered = writeRoutesOf(prototype).find((name) => isUndecided(prototype, name));
@@ -43,7 +38,6 @@ export function refuseUncoveredRoutes(prototype: object | null): void {
   );
 }
 
-/** Includes inherited routes. */
 function writeRoutesOf(prototype: object): string[] {
   const names = new MetadataScanner().getAllMethodNames(prototype);
   return names.filter((name) => isWriteMethod(httpMethodOf(Reflect.get(prototype, name) as object)));

@@ -4,12 +4,9 @@ import { isCqrsEventHandler, isEventListener, transportsOf } from '../../nest/ne
 import { isMessage, replyingTransportsOf, type Transport } from './incoming.js';
 import { SCOPE_EXAMPLE, type IdempotencyScope, type Scope } from './scope.js';
 
-/** What one use of `@Idempotent()` says about its calls. */
 export interface Declaration {
   readonly callSite: string;
-  /** The `scope` of the decorator. */
   readonly scope: Scope | undefined;
-  /** The key, if the client sends it. */
   readonly headerKey: { readonly scope?: Scope | undefined } | undefined;
   readonly webhook: boolean;
 }
@@ -39,11 +36,6 @@ const PROBLEMS = {
     'or to () => null if they may differ. Both keep the records',
 };
 
-/**
- * Returns the scope of a call. Under `header()`, that is the owner of its key.
- *
- * @throws LockOptionsError unless exactly one applies
- */
 export function scopeOf(declaration: Declaration, transport: Transport, ofModule: IdempotencyScope | undefined): Scope {
   const found = findScope(declaration, transport, ofModule);
   if (typeof found === 'object') throw omissionError([found]);
@@ -58,12 +50,11 @@ function findScope(
   if (headerKey?.scope !== undefined) return headerKey.scope;
   if (webhook) return scope ?? 'global';
   if (isMessage(transport)) return scope ?? { problem: 'message', subject };
-  // 0.2.0 has kept the records of such a route under the module's scope.
+  // 0.2.0 stored the records of such a route under the module's scope.
   if (headerKey && scope && ofModule && scope !== ofModule) return { problem: 'header', subject };
   return scope ?? ofModule ?? { problem: 'request', subject };
 }
 
-/** Returns what a handler lacks in order to reply to its callers. */
 export function handlerOmissions(
   declaration: Declaration,
   method: object,
@@ -73,7 +64,7 @@ export function handlerOmissions(
   return scopes.filter((found) => typeof found === 'object');
 }
 
-/** Returns what the method of a service lacks. That of an event lacks nothing, because its key is the event's ID. */
+/** An event handler needs no fingerprint, because its key is the event's ID. */
 export function serviceOmissions(
   { callSite, uncompared }: { readonly callSite: string; readonly uncompared: readonly string[] },
   type: object,
@@ -85,7 +76,7 @@ export function serviceOmissions(
   return [{ problem: 'service', subject: `${callSite} (${uncompared.join(', ')})` }];
 }
 
-/** Returns one error for all omissions, so that the user can fix them all after one failed start-up. */
+/** Returns one error for all omissions, so that one failed start-up shows them all. */
 export function omissionError(omissions: readonly Omission[]): LockOptionsError {
   const sentences = [...Map.groupBy(omissions, ({ problem }) => problem)].map(
     ([problem, group]) => `${[...new Set(group.map(({ subject }) => subject))].join('; ')}: ${PROBLEMS[problem]}.`,

@@ -12,16 +12,12 @@ import { readScope, SCOPE_EXAMPLE, SCOPE_RULE, type IdempotencyScope, type Scope
 
 export interface HeaderKeyOptions {
   /**
-   * The owner of a key: a function of the request that returns the caller's ID, so that each caller has keys of its
-   * own. With `'global'`, every client that sends a key receives that key's response. Default: the `scope` of the
-   * decorator or the module. The owner is stored and can be logged, so it must not be a secret, such as an API key.
-   * After a deploy that changes its results, a retry of an earlier request runs the method again.
+   * The owner of a key: a function of the request that returns the caller's ID, or `'global'` if all clients share
+   * their keys. The ID is stored and logged, so it must not be a secret. If a deploy changes it, a retry of an earlier
+   * request runs the method again. Default: the `scope` of the decorator or the module.
    */
   readonly scope?: IdempotencyScope | 'global' | undefined;
-  /**
-   * Whether a request without the header is refused with status 400. Otherwise it runs without a record.
-   * @default true
-   */
+  /** Whether a request without the header receives 400. Otherwise it runs without a record. @default true */
   readonly required?: boolean;
 }
 
@@ -37,27 +33,15 @@ const RULES = {
 } satisfies RulesFor<HeaderKeyOptions>;
 
 /**
- * Makes `@Idempotent()` on a route handler read its key from a request header, usually `Idempotency-Key`.
+ * Makes `@Idempotent()` on a route read its key from a request header, usually `Idempotency-Key`. A key has at most 255
+ * printable ASCII characters, with or without double quotes. An invalid key receives 400, as does one like `undefined`,
+ * `null` or the nil UUID. Reusing a key with another URL or body receives 422.
  *
  * A final 4xx response is recorded, because a client can retry with a new key. The sender of a webhook cannot, so give
  * such a route `webhook: true`.
  *
- * A key has at most 255 printable ASCII characters, and at most 2,048 together with its route and scope. It is the same
- * key if it is sent in double quotes, or twice.
- *
- * Each route has its own keys, by method, declared path, versions, host and Fastify constraints. After a deploy that
- * adds a version, or renames `:id` to `:orderId`, a retry of an earlier request runs the method again.
- *
- * A request is refused with these statuses:
- *
- * - 400 if it has the header with different values, or with that of an unset variable: an empty string, `undefined`,
- *   `null`, `nil`, `None`, `NaN`, `[object Object]` or the nil UUID. Also if the key is too long, or the scope is
- *   an unsafe integer or too long.
- * - 415 if its content is not parsed when the handler starts, such as raw XML or the streams of `@fastify/multipart`,
- *   and the route has no `fingerprint`.
- * - 422 if it reuses a key with another URL, body or multer upload. The order of query parameters does not matter, and
- *   a `fingerprint` replaces the body and the uploads.
- * - 500 if the scope returns nothing, or a scope or fingerprint function throws. Check the input in a guard or a pipe.
+ * Each route has its own keys. If a deploy changes its declared path, version or host, a retry of an earlier request
+ * runs the method again.
  */
 export function header(name: string, options: HeaderKeyOptions = {}): HeaderKey {
   const callSite = `header(${show(name)})`;
@@ -68,10 +52,7 @@ export function header(name: string, options: HeaderKeyOptions = {}): HeaderKey 
   };
 }
 
-/**
- * Returns the route, and the record's key, which is made of the route, the scope and the header; `undefined` if an
- * optional header is missing.
- */
+/** Returns `undefined` if an optional header is missing. */
 export async function readHeaderKey(
   { header: name, required }: HeaderKey,
   scope: Scope,
@@ -91,16 +72,13 @@ export async function readHeaderKey(
   return { route, key, sentKey: sent !== value && fitsVerbatim(sent) ? headerKeyOf(route, owner, sent) : undefined };
 }
 
-/** Returns the method, the declared path and the constraints of a request's route, such as `POST /orders/:id`. */
+/** Returns a name such as `POST /orders/:id`. */
 function routeOf({ method, route, routeOptions }: HttpRequest, context: ExecutionContext): string {
   const constraints = routeConstraints(context.getClass(), context.getHandler());
   return [method, routeOptions?.url ?? route?.path, constraints].flat().filter(Boolean).map(String).join(' ');
 }
 
-/**
- * Returns the digests of a request's URL, host parameters and payload. The fingerprint has the URL as it was sent, as
- * in 0.1.0. A URL that has other spellings gets an equivalent, which they all share.
- */
+/** The fingerprint has the URL as it was sent, to match the records of 0.1.0. All spellings share the `equivalent`. */
 export function digestsOf(
   context: ExecutionContext,
   payload: unknown,

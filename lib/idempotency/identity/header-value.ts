@@ -9,11 +9,7 @@ const UNSET = /^(\s*|undefined|null|nil|none|NaN|\[object Object\]|0{8}(-0{4}){3
 
 const unquoted = (value: string): string => QUOTED.exec(value)?.[1]?.replace(/\\(.)/g, '$1') ?? value;
 
-/**
- * Returns the key in the value of a header, without quotes and repeats.
- *
- * @throws BadRequestException if it has no key, or several
- */
+/** Returns the key in a header, without quotes and repeats. */
 export function keyIn(value: string, name: string): string {
   const refuse = (problem: string): never => {
     throw new BadRequestException(`The header ${name} ${problem}`);
@@ -29,5 +25,5 @@ export function keyIn(value: string, name: string): string {
   return key;
 }
 
-/** Whether 0.1.0, which counts quotes and repeats as a part of the key, can have a record for a value. */
+/** Whether 0.1.0, which kept quotes and repeats in the key, can have stored a record for a value. */
 export const fitsVerbatim = (value: string): boolean => value.length <= MAX_LENGTH;

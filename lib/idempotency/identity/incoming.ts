@@ -19,16 +19,14 @@ export type Transport = 'http' | 'graphql' | 'ws' | 'rpc';
 /** A call of a handler whose sender awaits a reply. */
 export interface Incoming {
   readonly transport: Transport;
-  /** What `<ctx.…>` and a scope read. Absent for the handler of a message that has no interceptor. */
+  /** What `<ctx.…>` and a scope read. Absent for a message handler without an interceptor. */
   readonly request: unknown;
-  /** Returns what the request asks for, by the name of each part. @throws LockOptionsError if that is not available */
   readonly content: () => Promise<Record<string, unknown>> | Record<string, unknown>;
 }
 
 /** Describes a call by Nest. Returns `undefined` for an event, and for the handler of another library. */
 export type ReadIncoming = (context: ExecutionContext | undefined, args: readonly unknown[]) => Incoming | undefined;
 
-/** Returns the transports on which a method replies to a caller. */
 export const replyingTransportsOf = (method: object): Transport[] =>
   transportsOf(method).filter((transport) => transport !== 'rpc' || !isEventHandler(method));
 
@@ -59,7 +57,6 @@ export function incomingReader(prototype: object, name: string | symbol, callSit
   };
 }
 
-/** Whether a transport has no HTTP request. */
 export const isMessage = (transport: Transport): boolean => transport === 'ws' || transport === 'rpc';
 
 async function routeContent(
@@ -85,7 +82,6 @@ function argumentAt(path: string, parameters: RouteParameters, args: readonly un
   return args[position];
 }
 
-/** Returns the payload of a message, or those of its fields that the handler receives. */
 function payloadIn(parameters: RouteParameters, args: readonly unknown[]): unknown {
   const fields = [...parameters].flatMap(([position, [, name]]) => (name ? [[name, args[position]] as const] : []));
   return argumentAt('body', parameters, args) ?? Object.fromEntries(fields);

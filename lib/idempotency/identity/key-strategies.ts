@@ -31,11 +31,11 @@ interface MethodCall {
     readonly operations: OperationNames;
     readonly settings: { readonly scope?: IdempotencyScope | undefined };
   };
-  /** The HTTP request, if Nest calls the method as its handler. */
+  /** Set if Nest calls the method as the handler of an HTTP request. */
   readonly request: ExecutionContext | undefined;
-  /** The request on any transport, if Nest calls the method as its handler. */
+  /** Set if Nest calls the method as a handler on any transport. */
   readonly incoming: Incoming | undefined;
-  /** Whether the method also replies to requests, but this call is not one. */
+  /** Whether application code has called a handler directly. */
   readonly bypassesHandler: boolean;
 }
 
@@ -76,7 +76,7 @@ export function byArguments(source: string | KeyFunction, settings: Settings, in
           'fingerprint returned undefined, so a repeat with other arguments would be replayed. Return the data to compare, or null if there is none',
         );
       }
-      // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 has stored its digest.
+      // `null` is stored like no fingerprint, so that a deploy can add it. 0.1.0 stored its digest.
       const digest = fingerprintOf(payload ?? undefined, callSite);
       let origin = call.bypassesHandler ? NO_CALLER : undefined;
       if (scope) {
@@ -146,7 +146,6 @@ export function byHeader(headerKey: HeaderKey, settings: Settings): KeyStrategy 
   return { identify };
 }
 
-/** Returns the origin of a call whose request is compared in place of a fingerprint. */
 async function withContent(caller: string | null, call: MethodCall, { shared, callSite }: Settings): Promise<Origin> {
   try {
     // Methods that share their records can have requests of different forms.
@@ -161,7 +160,7 @@ async function withContent(caller: string | null, call: MethodCall, { shared, ca
   }
 }
 
-/** Returns the error for an unusable key or payload. The client of an HTTP request receives a 4xx status. */
+/** The client of an HTTP request receives a 4xx status for an unusable key or payload. */
 function errorFor(
   { runtime, request }: MethodCall,
   callSite: string,

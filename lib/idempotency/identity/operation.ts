@@ -5,7 +5,6 @@ import { show, showKey } from '../../utils/show.js';
 
 export type KeyFunction = (...args: never[]) => string;
 
-/** What keeps the records of a method apart from those of others. */
 export interface Operation {
   readonly name: NameTemplate;
   readonly shared: boolean;
@@ -17,7 +16,7 @@ const MAX_NAMES = 10_000;
 
 /**
  * Remembers which method of which class uses each name. The start-up registers those that it can see, and each call its
- * own, which covers lazily loaded modules, `super` calls and the values of request-scoped objects.
+ * own, which covers lazily loaded modules, `super` calls and request-scoped objects.
  */
 export class OperationNames {
   readonly #users = new Map<
@@ -29,11 +28,7 @@ export class OperationNames {
     return [...this.#users.keys()];
   }
 
-  /**
-   * @param module set at start-up, where each instance is registered once. A call cannot tell a second instance from
-   *   one per request
-   * @throws LockOptionsError if the name has another user, unless both share it
-   */
+  /** @param module set only at start-up, because a call cannot tell a second instance from a request-scoped one */
   use(name: string, operation: Operation, instance: object, module?: string): void {
     const type = (Reflect.getPrototypeOf(instance) ?? instance).constructor;
     const other = this.#users.get(name);
@@ -57,12 +52,7 @@ export class OperationNames {
   }
 }
 
-/**
- * Returns the name of a method's operation. It is never derived from the class, whose name can change while its records
- * are retained.
- *
- * @throws LockOptionsError if the key does not name the operation, and there is no valid `name`
- */
+/** Never uses the name of the class, which can change while its records are retained. */
 export function operationName(key: string | KeyFunction, given: string | undefined, callSite: string): NameTemplate {
   if (given !== undefined) {
     if (!NameTemplate.dependsOnCall(given)) return new NameTemplate(given, callSite);
@@ -85,13 +75,11 @@ export function operationName(key: string | KeyFunction, given: string | undefin
   );
 }
 
-/** Returns the advice to name the operation as its template does, for a user who replaces that with a function. */
 export function nameAdvice(key: string | KeyFunction, given: string | undefined): string | undefined {
   if (typeof key !== 'string' || given !== undefined) return undefined;
   return `, and add { name: ${showKey(NameTemplate.withoutCall(key))} }, which keeps the records`;
 }
 
-/** @throws LockOptionsError if a method has arguments, and its template reads none */
 export function refuseConstantKey(
   key: string | KeyFunction,
   { method, arity = method.length, callSite }: MethodInfo,

@@ -1,36 +1,31 @@
-// A key such as 'refund:<orderId>' does not say who has sent a request, or what else it asks for. Its origin does.
+// A key such as 'refund:<orderId>' does not say who has sent a request, or with what content. Its origin does.
 import { fingerprintOf } from '../../core/fingerprint.js';
 import { canonicalKey, MAX_KEY_LENGTH } from '../../core/keys/index.js';
 import { hasMethod, isObject } from '../../core/options/index.js';
 import { describeNonData, typeOf } from '../../utils/plain-data.js';
 
 /**
- * The digests of the parts of a request, by name. A repeat receives the outcome of the first request only if they agree
- * in every part that both have. A part whose digest changes therefore needs a new name.
+ * The digests of a request's parts, by name. A repeat must agree with the first request in every part that both have,
+ * so a part whose digest is computed differently needs a new name.
  */
 export type Origin = Readonly<Record<string, string>>;
 
 /** Keeps 128 bits of a digest, because every record has several. */
 const DIGEST_LENGTH = 32;
 
-/** Returns the name of a part in which two origins differ, if any. */
 export function differenceOf(origin: Origin, stored: unknown): string | undefined {
   if (!isObject(stored)) return undefined;
   return Object.keys(origin).find((name) => stored[name] && origin[name] !== stored[name]);
 }
 
-/** The origin of a call that the application makes to its own handler. Its outcome may be that of any user. */
+/** The origin of the application's own call of a handler, whose outcome may be that of any user. */
 export const NO_CALLER: Origin = { caller: 'none' };
 
-/** @param caller the result of the scope, or `null` if the outcome is for everybody */
 export function callerOrigin(caller: string | null): Origin {
   return caller === null ? {} : { caller: fingerprintOf([caller], 'the scope').slice(0, DIGEST_LENGTH) };
 }
 
-/**
- * @param suffix keeps the parts from being compared with those of another method
- * @throws LockOptionsError if a part is not data, such as a stream
- */
+/** @param suffix keeps the parts from being compared with those of another method */
 export function contentOrigin(content: Readonly<Record<string, unknown>>, callSite: string, suffix = ''): Origin {
   const digestOf = (data: unknown): string => fingerprintOf(data ?? {}, callSite, normalize).slice(0, DIGEST_LENGTH);
   return Object.fromEntries(Object.entries(content).map(([name, data]) => [name + suffix, digestOf(data)]));

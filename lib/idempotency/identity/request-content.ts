@@ -29,7 +29,6 @@ export interface HttpRequest {
   readonly routeOptions?: { readonly url?: string };
 }
 
-/** Returns the body and the uploads of a request. @throws LockOptionsError if their content is not available */
 export async function payloadOf(context: ExecutionContext, callSite: string): Promise<[unknown, unknown[]]> {
   const request = context.getArgByIndex<HttpRequest>(0);
   const { headers, body, readableEnded } = request;
@@ -42,7 +41,6 @@ export async function payloadOf(context: ExecutionContext, callSite: string): Pr
   return [body, uploads];
 }
 
-/** Returns the names and contents of multer's uploads. @throws LockOptionsError if a content is not available */
 function uploadsOf({ file, files }: HttpRequest, callSite: string): Promise<unknown[]> {
   const uploads = [file, ...(isObject(files) ? Object.values(files).flat() : [])].filter(isObject);
   const contents = uploads.map(async ({ fieldname, originalname, buffer, path }) => {
@@ -63,10 +61,7 @@ const unavailable = (what: string, callSite: string): Error =>
     `${what}, so a repeated request cannot be compared with the first. Set fingerprint to a function that identifies the content, or to () => null if the method ignores it`,
   );
 
-/**
- * Whether a request has a body. If its length is not declared, this waits for its first byte or its end, and consumes
- * nothing.
- */
+/** Whether a request has a body. Without a declared length, waits for its first byte or its end, and reads nothing. */
 async function hasContent(request: HttpRequest): Promise<boolean> {
   const { headers } = request;
   const stream = request.raw ?? (request as unknown as NodeRequest);

@@ -23,12 +23,7 @@ export const SCOPE_RULE = rules.optional(
 
 const logger = escapingLogger('IdempotencyModule');
 
-/**
- * Returns the caller of a request, or `null` if all callers count as one.
- *
- * @throws InternalServerErrorException if the scope returns nothing. All such requests would be one caller
- * @throws LockKeyError if it returns any other value that is not an identity
- */
+/** Returns the caller of a request, or `null` for `'global'`. Refuses an empty ID, which many callers would share. */
 export async function readScope(scope: Scope, request: unknown, callSite: string): Promise<string | null> {
   if (scope === 'global') return null;
   const caller: unknown = await scope(request as never);

@@ -11,14 +11,14 @@ const REFUSED = notReplayable('the record store did not accept its outcome, whic
 /** Writes a record. Resolves to the outcome of another call if that took over the key and was recorded first. */
 type WriteRecord = () => Promise<StoredOutcome | undefined>;
 
-/** The right to run the callback for a key. It ends with a write of the record, or `release()`. No method rejects. */
+/** The right to run the callback for a key, until its record is written or `release()` is called. Never rejects. */
 export interface Acquisition {
   readonly kind: 'acquired';
-  /** Runs the callback, and reports the outcome of the call. */
+  /** Also reports the outcome of the call. */
   execute(): Promise<Execution>;
   /** Applies `storeIf`. */
   shouldRecord(outcome: IdempotencyOutcome, byDefault: boolean): boolean;
-  /** Encodes an outcome, which may be modified afterwards. */
+  /** Encodes an outcome at once, so that it may be modified before the write. */
   prepare(outcome: StoredOutcome): WriteRecord;
   release(): Promise<void>;
 }
@@ -65,7 +65,7 @@ export function acquisitionOf(parts: AcquisitionParts): Acquisition {
   };
 }
 
-/** @throws TypeError if `storeIf` returns nothing or a promise, which would count as false or true */
+/** Refuses `undefined` and a promise, which would count as false and true. */
 function callStoreIf(storeIf: (outcome: IdempotencyOutcome) => unknown, outcome: IdempotencyOutcome): boolean {
   const decision = storeIf(outcome);
   if (decision === undefined) throw new TypeError('it returned undefined, but must return true or false');

@@ -27,54 +27,45 @@ import type { RecordBackend } from './record-backend.js';
 const POLL_BACKOFF = { initial: 20, max: 250 };
 /** The poll interval with notifications: one can be lost, and a crashed process sends none. */
 const FALLBACK_POLL_MS = 1_000;
-/** How long a call beyond `maxWaiters` waits for the store's reply. */
 const MAX_SURPLUS_WAIT_MS = 1_000;
 /**
- * The fraction of `lockTtl` within which the renewal of a slow grant must be confirmed, which leaves time for the next.
- * A lower limit would refuse every call over a slow link.
+ * The fraction of `lockTtl` within which the renewal of a slow grant must be confirmed, which leaves time for the next
+ * renewal. A lower limit would refuse every call over a slow link.
  */
 const MAX_CONFIRMATION_AGE = 2 / 3;
 
 /**
- * Calls `cancel` once the callback may no longer run, which can be at once. Returns a function that stops watching. It
- * costs much less than an `AbortSignal`, which every request would need.
+ * Calls `cancel` once the callback may no longer run, which can be at once, and returns a function that stops watching.
+ * It costs much less than an `AbortSignal` for every request.
  */
 export type Cancellation = (cancel: (reason: unknown) => void) => () => void;
 
-/** A call that either runs its callback or receives the result of an earlier run. */
+/** A call that either runs its callback or receives the result of an earlier run. Durations are in ms. */
 export interface Call {
   /** The key for error messages. */
   readonly key: string;
-  /** The key in the store as it was spelled, if that is not canonical. 0.1.0 has kept the record there. */
+  /** The record's key as it was spelled, if that is not canonical. 0.1.0 stored the record there. */
   readonly formerKey: string | undefined;
   readonly owner: string;
   readonly fingerprint: string;
-  /** Whether the call waits for a record with this fingerprint. */
   readonly accepts: (fingerprint: string) => boolean;
-  /** The lease time in milliseconds. */
   readonly lockTtl: number;
-  /** How long to wait for the store and for a run in flight, in milliseconds. With `0` the first reply decides. */
   readonly wait: number;
-  /** How long the call may keep its key, in milliseconds. */
   readonly maxHold: number;
-  /** How many calls may queue behind the first one. */
   readonly maxWaiters: number;
   readonly cancellation: Cancellation | undefined;
-  /** For the call of an HTTP client: whether that has stopped waiting. */
   readonly hasClientLeft: (() => boolean) | undefined;
   /** Removes the call's lease in the background, and retries while the store is unavailable. */
   readonly abandon: () => void;
-  /** Logs a failed request that will be retried. */
   readonly onRetry: (request: 'acquisition' | 'renewal' | 'completion' | 'release', cause: unknown) => void;
-  /** Logs a request that has failed, or was dropped, after the call had been cancelled. */
+  /** Logs a request that has failed after the call was cancelled. */
   readonly onUnanswered: (cause: unknown) => void;
 }
 
-/** What the queues of one module have in common. */
 export interface QueueContext {
   readonly clock: Clock;
   readonly reportOutage: ReportOutage;
-  /** The queues that are at work. One outlasts its last caller by a request in flight, and the clean-up of that. */
+  /** The active queues. A queue outlasts its last caller while a request is in flight or being cleaned up. */
   readonly serving: WaitGroup;
 }
 
@@ -85,16 +76,13 @@ type Found = Exclude<RecordState, { readonly state: 'acquired' }> & {
 };
 
 export type Turn =
-  /** The call holds the lease, and calls `end` to admit the next one. It may have waited for another process. */
+  /** With a grant, the call holds the lease until `end` admits the next. `hasWaited` means for another process. */
   (Grant & { readonly end: () => void; readonly hasWaited: boolean }) | Extract<Found, { readonly state: 'completed' }>;
 
 interface QueuedCall extends Activity {
   readonly call: Call;
   readonly since: number;
-  /**
-   * Whether the queue was full when the call arrived. It then waits only for the store's next reply, which may be a
-   * completed record.
-   */
+  /** Whether the queue was full. The call then waits only for the store's next reply, which may be a record. */
   readonly isSurplus: boolean;
   /** Aborted when the call fails, so that the store can drop a request that it has not sent yet. */
   readonly gone: AbortController;
@@ -102,7 +90,6 @@ interface QueuedCall extends Activity {
   hasUnconfirmedRequest?: boolean;
   timer?: Timer | undefined;
   stopWatching?: (() => void) | undefined;
-  /** Whether its caller has ended the wait, and so receives no error of the store. */
   isCancelled?: boolean;
   resolve(turn: Turn): void;
   reject(reason: unknown): void;
@@ -110,21 +97,18 @@ interface QueuedCall extends Activity {
 
 /**
  * The calls of one process for one key, in arrival order. Only the first polls the store, and a completed record serves
- * all of them. If a run leaves no record, the next call takes its turn. As with locks, a failed request is retried
- * with the same owner token until `wait` ends.
+ * all of them. If a run leaves no record, the next call takes its turn. A failed request is retried with the same owner
+ * token until `wait` ends.
  */
 export class CallQueue {
   readonly #waiters = new Set<QueuedCall>();
   #serving = false;
-  /** Whether the run in flight is that of a call from this queue. */
   #isRunningHere = false;
   /** The fingerprint of the run in flight; `undefined` while a store request is pending or has failed. */
   #running: string | undefined;
   /** The last time at which a run was known to be in flight. */
   #runningUntil = -Infinity;
-  /** The error of the last request, if it has failed. */
   #failure: unknown;
-  /** The sleep between polls. */
   readonly #wakeSignal: WakeSignal;
   private readonly clock: Clock;
 
@@ -143,7 +127,6 @@ export class CallQueue {
     return [...this.#waiters];
   }
 
-  /** Resolves when the call may run its callback, or the key has a completed record. */
   join(call: Call): Promise<Turn> {
     return new Promise((resolve, reject) => {
       const interrupt = (): void => this.#reject(waiter, new LockShutdownError(call.key));
@@ -174,7 +157,7 @@ export class CallQueue {
     });
   }
 
-  /** Serves waiters until none is left. Never rejects. */
+  /** Never rejects. */
   async #serve(): Promise<void> {
     this.#serving = true;
     this.context.serving.add();
@@ -218,7 +201,7 @@ export class CallQueue {
     this.context.serving.done();
   }
 
-  /** Returns `undefined` if the request has failed after its caller had gone, which says nothing about the next one. */
+  /** Returns `undefined` if the request has failed after its caller had gone. That must not fail the next caller. */
   async #acquire(waiter: QueuedCall): Promise<Grant | Found | undefined> {
     const { formerKey, owner, fingerprint, lockTtl, abandon } = waiter.call;
     let isGranted = false;
@@ -254,7 +237,6 @@ export class CallQueue {
     throw new LockStoreError('the lease expired before it was confirmed');
   }
 
-  /** Rejects the single attempts and the surplus calls, or all waiters if a retry cannot help. */
   #onFailure(error: unknown): void {
     this.#failure = error;
     for (const waiter of this.#waiters) {
@@ -264,10 +246,8 @@ export class CallQueue {
     }
   }
 
-  /** Resolves when the waiter's run has ended. */
   async #run(waiter: QueuedCall, grant: Grant, hasWaited: boolean): Promise<void> {
     if (!this.#waiters.has(waiter)) {
-      // The caller has gone while the request was in flight.
       await this.backend.release(this.key, waiter.call.owner).catch(waiter.call.abandon);
       return;
     }
@@ -279,7 +259,6 @@ export class CallQueue {
     this.#isRunningHere = false;
   }
 
-  /** Resolves the waiters whose fingerprint matches the record. */
   #replay(found: Exclude<Turn, { readonly state: 'acquired' }>): void {
     for (const waiter of this.#waiters) {
       if (!waiter.call.accepts(found.fingerprint)) continue;
@@ -293,7 +272,6 @@ export class CallQueue {
     for (const waiter of this.#waiters) this.#check(waiter);
   }
 
-  /** Rejects a waiter that cannot wait for the run in flight. */
   #check(waiter: QueuedCall): void {
     if (this.#running === undefined) return;
     const { key, wait } = waiter.call;
@@ -301,12 +279,12 @@ export class CallQueue {
     else if (wait === 0 || waiter.isSurplus) this.#reject(waiter, this.#diagnose(waiter));
   }
 
-  /** Decides how long a new call may wait. Surplus calls must not accumulate during an outage either. */
+  /** Surplus calls must not accumulate during an outage either. */
   #limitWait(waiter: QueuedCall): void {
     const { wait } = waiter.call;
     const isFailing = this.#failure !== undefined;
     if (waiter.isSurplus) {
-      // Two timers in a row: if a stall of the event loop delays the request, the store still has the second one.
+      // Two timers in a row, so that the store still has time to reply if an event-loop stall delays the request.
       const half = Math.min(wait || Infinity, MAX_SURPLUS_WAIT_MS) / 2;
       if (isFailing) this.#reject(waiter, this.#diagnose(waiter));
       else waiter.timer = this.clock.after(half, () => this.#awaitDeadline(waiter, this.clock.now() + half), true);
@@ -327,10 +305,8 @@ export class CallQueue {
   }
 
   /**
-   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does that
-   * again only if the store has replied in the meantime, and a newer request is now outstanding.
-   *
-   * @param deferredAt the time at which it last allowed for a stall
+   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does so
+   * again only if the store has replied since the last time (`deferredAt`), and a newer request is outstanding.
    */
   #timeOut(waiter: QueuedCall, deadline: number, deferredAt = -Infinity): void {
     const now = this.clock.now();
@@ -343,7 +319,7 @@ export class CallQueue {
     }
   }
 
-  /** Decides whether a wait ends because of a run in flight or because of an outage. */
+  /** Tells a run in flight from an outage. */
   #diagnose({ call: { key, maxWaiters }, since, isSurplus }: QueuedCall): Error {
     const now = this.clock.now();
     const isRunning = this.#running !== undefined || now - this.#runningUntil < MAX_SILENCE_MS;

@@ -8,7 +8,6 @@ import type { IdempotentCall } from './idempotent-call.js';
 import { notReplayable, type StoredOutcome } from './outcome.js';
 import type { RecordCodec, SealedOutcome } from './record-codec.js';
 
-/** What the records of one module have in common. */
 export interface RecordContext {
   readonly codec: RecordCodec;
   readonly maxSize: number;
@@ -16,18 +15,16 @@ export interface RecordContext {
   readonly warnThrottled: (kind: string, line: () => string) => void;
 }
 
-/** An outcome, and what is known of the call that had it. */
 type RecordContent = StoredOutcome & { readonly origin?: unknown; readonly equivalent?: unknown };
 
 /**
- * The decoded HTTP responses, by the store's reply, which serves all waiting repeats at once. A result is not shared,
- * because its caller may modify it.
+ * The decoded HTTP responses, by the store reply that all waiting repeats share. Results are not shared, because a
+ * caller may modify them.
  */
 const responses = new WeakMap<object, RecordContent>();
 
 /** Encodes the record of one call, and decides whether the call may receive that of another. */
 export class CallRecord {
-  /** The call site and the key, for the log. */
   readonly subject: string;
 
   /** @param key the key in the store */
@@ -58,7 +55,6 @@ export class CallRecord {
     }
   }
 
-  /** Like {@link encode}, without checks or warnings. */
   seal(outcome: StoredOutcome): SealedOutcome {
     const { origin = {}, equivalent } = this.call;
     const content: RecordContent = {
@@ -69,12 +65,11 @@ export class CallRecord {
     return this.context.codec.seal(content, this.key);
   }
 
-  /** Whether a record with this fingerprint can be that of an equal call. Only its content can tell for sure. */
+  /** Whether a record with this fingerprint may be that of an equal call. Only its content can confirm that. */
   mayAccept(fingerprint: string): boolean {
     return this.call.equivalent !== undefined || this.#accepts(fingerprint);
   }
 
-  /** @throws IdempotencyMismatchError if the record is that of another request */
   outcomeFor(reply: {
     readonly fingerprint: string;
     readonly response: unknown;
@@ -97,7 +92,7 @@ export class CallRecord {
     throw new IdempotencyMismatchError(key, difference);
   }
 
-  /** Returns the outcome of a call that has taken the key over from this one, unless it served another request. */
+  /** Returns the outcome of the call that took over, unless it served another request. */
   outcomeOfWinner(response: unknown): StoredOutcome | undefined {
     const content = this.#decode(response);
     return differenceOf(this.call.origin ?? {}, content.origin) === undefined ? content : undefined;
@@ -110,7 +105,7 @@ export class CallRecord {
     return equivalent === call.equivalent || (equivalent === '' && call.operation !== undefined);
   }
 
-  /** An unreadable record, such as one whose encryption key was removed, still shows that the callback has run. */
+  /** An unreadable record still shows that the callback has run. */
   #decode(content: unknown, key = this.key): RecordContent {
     try {
       return this.context.codec.decode(content, key);

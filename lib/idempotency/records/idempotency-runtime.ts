@@ -57,7 +57,7 @@ import { RecordCodec } from './record-codec.js';
 import { RecordLease } from './record-lease.js';
 import { RunningCalls } from './running-calls.js';
 
-/** How long a shutdown waits for the requests of calls that have gone. A lease that arrives later expires. */
+/** How long a shutdown waits for store requests whose callers have gone. A lease that arrives later expires. */
 const CLOSE_TIMEOUT_MS = 2_000;
 /** The time that a waiting call has to take over from a crashed process. */
 const TAKEOVER_MARGIN_MS = 10_000;
@@ -92,7 +92,7 @@ export class IdempotencyRuntime {
   private readonly queueContext: QueueContext;
   private readonly cleaner: Cleaner;
   private readonly cleanables = new Map<RecordBackend, Cleanable>();
-  /** The queues of running and waiting calls, by store and key. */
+  /** By store and key. */
   private readonly queues = new Map<string, CallQueue>();
   private readonly leases = new Set<RecordLease>();
   /** The calls that wait for the sender of their event. */
@@ -101,7 +101,7 @@ export class IdempotencyRuntime {
   private starting: Promise<void> | undefined;
   private readonly closing = new AbortController();
 
-  /** @param createStore creates the store for a name that `settings` lacks. Default: such a name is an error */
+  /** @param createStore creates the store for a name that `settings` lacks, which is otherwise an error */
   constructor(
     readonly settings: IdempotencySettings,
     private readonly createStore?: () => RecordStore,
@@ -122,9 +122,7 @@ export class IdempotencyRuntime {
 
   /**
    * Runs or replays a call whose outcome is a value. `runRequest()` is the counterpart for HTTP.
-   *
-   * @param deliver for a handler: passes the outcome through its interceptors, which can still fail the call, as one
-   *   does whose commit fails
+   * @param deliver passes the outcome through a handler's interceptors, which can still fail the call, as at a commit
    */
   async run(call: IdempotentCall, deliver?: Deliver): Promise<unknown> {
     const { options, callSite } = call;
@@ -150,7 +148,6 @@ export class IdempotencyRuntime {
 
   /**
    * Runs the callback of a call, and refuses its statements in a transaction that began before it.
-   *
    * @param handler the request, if the record outlasts its interceptors
    */
   watch(
@@ -166,7 +163,6 @@ export class IdempotencyRuntime {
     return ignoreTransaction;
   }
 
-  /** Returns the stored result or throws the stored exception, and reports the outcome of the call. */
   async replay(call: IdempotentCall, stored: StoredOutcome): Promise<unknown> {
     try {
       const result = await replay(call.key, stored, call.options);
@@ -178,12 +174,11 @@ export class IdempotencyRuntime {
     }
   }
 
-  /** Emits the outcome of a call. Each call must report exactly one. */
+  /** Each call must report exactly one outcome. */
   report(outcome: OutcomeEventName, call: IdempotentCall): void {
     this.events.emit(outcome, subjectOf(call));
   }
 
-  /** Records an execution or frees its key, and returns what the caller receives. */
   private async settle(
     { key, options }: IdempotentCall,
     acquisition: Acquisition,
@@ -203,10 +198,7 @@ export class IdempotencyRuntime {
     return winner?.kind === 'result' ? replay(key, winner, options) : unwrap(execution);
   }
 
-  /**
-   * Waits until the key has a completed record, or this call may run its callback. Reports the outcome of the call only
-   * if that wait fails.
-   */
+  /** Waits for a completed record, or for the right to run the callback. Reports an outcome only if that fails. */
   async acquire(call: IdempotentCall, cancellation = call.cancellation): Promise<Acquisition | StoredOutcome> {
     const { key, fingerprint, options, callSite } = call;
     const settings = readCallOptions(this.settings, options, callSite);
@@ -318,7 +310,6 @@ export class IdempotencyRuntime {
     return (this.settings.reset?.keyPrefix ?? '') + recordKeyOf(operation, key);
   }
 
-  /** @throws LockOptionsError if the module has no such store */
   backendOf(name: string, callSite: string): RecordBackend {
     const backend = this.backends.get(name);
     if (backend !== undefined) return backend;
@@ -327,7 +318,7 @@ export class IdempotencyRuntime {
     throw optionError(callSite, `there is no record store ${show(name)}. The module has: ${names}`);
   }
 
-  /** Limits every wait to `shutdownTimeout` from now on. Later calls return the same period. */
+  /** Limits every wait to `shutdownTimeout` from now on. */
   beginShutdown(): GracePeriod {
     return (this.gracePeriod ??= new GracePeriod(this.settings.shutdownTimeout, () => [
       ...this.waiters(),
@@ -335,7 +326,6 @@ export class IdempotencyRuntime {
     ]));
   }
 
-  /** Opens the record stores, unless they are open or opening, or `lazyConnect` leaves that to their first calls. */
   async start(): Promise<void> {
     const { lazyConnect, startupTimeout: timeout, clock } = this.settings;
     if (lazyConnect) return;
@@ -347,7 +337,6 @@ export class IdempotencyRuntime {
     await this.starting;
   }
 
-  /** Refuses waiting and new calls, and closes the record stores. */
   async close(): Promise<void> {
     this.closing.abort(new LockShutdownError());
     this.gracePeriod?.end();

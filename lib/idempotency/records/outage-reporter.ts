@@ -3,7 +3,6 @@ import type { RecordStore } from '../../core/contract/index.js';
 import { detailOf, isRetryable, LockUnavailableError } from '../../core/errors/index.js';
 import { throttledLog } from '../../utils/throttled-log.js';
 
-/** Logs that a record store has failed a call, and returns the error for the caller. */
 export type ReportOutage = (records: RecordStore, key: string, cause: unknown) => LockUnavailableError;
 
 /** Nest does not log an `HttpException`, so without these warnings an outage would leave no trace. */

@@ -44,7 +44,7 @@ export type StoredOutcome =
   | StoredResponse
   | NotReplayable;
 
-/** Whether this release understands the content of a record. It ignores further fields. */
+/** Ignores further fields, which a later release may add. */
 export function isStoredOutcome(content: unknown): content is StoredOutcome {
   if (!isObject(content)) return false;
   const { kind, status, headers, body } = content;
@@ -79,7 +79,7 @@ function errorCodeOf(error: object): { readonly errorCode?: unknown } {
   return 'errorCode' in error && error.errorCode !== undefined ? { errorCode: error.errorCode } : {};
 }
 
-/** Runs a callback, and refuses its result if `check` throws for it. Never rejects. */
+/** Refuses the result if `check` throws for it. Never rejects. */
 export async function execute(
   body: () => unknown,
   check?: (result: unknown) => unknown,
@@ -105,18 +105,16 @@ export async function execute(
   }
 }
 
-/** Returns the result of an execution, or throws its error. */
 export function unwrap({ outcome }: Execution): unknown {
   if ('error' in outcome) throw outcome.error;
   return outcome.result;
 }
 
-/** Returns the result of an execution, or `undefined` if it has failed. */
 export function resultOf({ outcome }: Execution): unknown {
   return 'result' in outcome ? outcome.result : undefined;
 }
 
-/** Converts a result, or an error that `storeIf` has selected, for its record. Only `serialize` makes it a promise. */
+/** Returns a promise only if the codec has `serialize`. */
 export function toStored(
   { state, outcome }: Execution,
   codec: ResultCodec,
@@ -146,7 +144,6 @@ export function toStored(
   }
 }
 
-/** Returns the stored result, or throws the stored exception. */
 export function replay(key: string, stored: StoredOutcome, codec: ResultCodec): unknown {
   switch (stored.kind) {
     case 'result':

@@ -20,7 +20,7 @@ export class RecordBackend extends NamedStore<RecordStore> {
     return checkRecordState(this.store, 'acquire()', await this.store.acquire(...args));
   }
 
-  /** Returns the record of a key, if any. A store without `inspect()` shows it only to an acquisition. */
+  /** A store without `inspect()` shows a record only to an acquisition. */
   async read(key: string, owner: string, lockTtl: number): ReturnType<NonNullable<RecordStore['inspect']>> {
     if (this.store.inspect) return checkRecordState(this.store, 'inspect()', await this.store.inspect(key));
     const found = await this.acquire(key, owner, '', lockTtl);

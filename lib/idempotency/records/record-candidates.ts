@@ -1,4 +1,4 @@
-// Derives the keys under which a record may be stored from the key that a user knows, because stores cannot search.
+// Stores cannot search, so this derives the possible keys of a record from the key that a user knows.
 import { canonicalKey, checkKey, checkText, mapIds } from '../../core/keys/index.js';
 import { optionError } from '../../core/options/index.js';
 import { parseJson } from '../../utils/parse-json.js';
@@ -6,18 +6,16 @@ import { show } from '../../utils/show.js';
 import { keyIn } from '../identity/header-value.js';
 import { HEADER_OPERATION, headerKeyOf } from '../identity/record-key.js';
 
-/** What a user calls the operation of `run()`, which has no name. */
 const RUN_OPERATION = 'run()';
 /** How many of the last segments of a key may be values. Each doubles the number of names to try. */
 const MAX_VALUES = 8;
 
-/** One operation that may have a record for a key. */
 export interface Candidate {
   /** The operation as a user names it. */
   readonly operation: string;
   /** The operation in the key of the record. */
   readonly name: string | undefined;
-  /** The spellings of the key, each of which can have a copy of the record. The first is the canonical one. */
+  /** The spellings of the key, the canonical one first. Each can have a copy of the record. */
   readonly keys: readonly string[];
 }
 
@@ -26,11 +24,7 @@ export interface Selection {
   readonly scope?: string | number | undefined;
 }
 
-/**
- * @param known the names of the application's operations
- * @throws LockKeyError if the key is invalid
- * @throws LockOptionsError if the selection cannot match any record
- */
+/** @param known the names of the application's operations */
 export function candidatesFor(
   key: string,
   { operation, scope }: Selection,
@@ -49,7 +43,7 @@ export function candidatesFor(
     throw optionError(callSite, `operation is ${show(operation)}. Replace each <this.…> with its value`);
   const pasted = parseJson(key);
   const routes = isHeaderKey(pasted) ? [headerCandidate(...pasted)] : [];
-  // A placeholder is plain text in the value of a header. In any other key, it could name the record of another.
+  // A placeholder is plain text in a header. In any other key, it could address the record of another operation.
   if (routes.length === 0) checkKey(key, callSite);
   const keys = spellingsOf(key);
   const names = operation === undefined ? new Set([RUN_OPERATION, ...known, ...templateNamesOf(key)]) : [operation];
@@ -78,7 +72,7 @@ function keyOrValue(value: string): string {
   try {
     return keyIn(value, '');
   } catch {
-    // The release 0.1.0 has stored records for values that are now refused.
+    // 0.1.0 stored records for values that keyIn() refuses.
     return value;
   }
 }
@@ -87,7 +81,7 @@ function spellingsOf(key: string): string[] {
   return [...new Set([canonicalKey(key), key, mapIds(key, (id) => id.toUpperCase())])];
 }
 
-/** Returns the names of the templates that can yield a key, if each of their placeholders is a whole segment. */
+/** Returns the names of the templates that can yield a key, if their placeholders are whole segments. */
 function templateNamesOf(key: string): string[] {
   const segments = key.split(':');
   const variable = segments.splice(-MAX_VALUES);

@@ -10,15 +10,13 @@ const PLAIN = 'plain';
 /** Without this, decryption also accepts a truncated tag, which is easier to forge. */
 const GCM_OPTIONS = { authTagLength: 16 };
 
-/** An encoded outcome. It stays outside the heap until its text is needed, because many can wait for the store. */
+/** An encoded outcome. It stays off the heap until its text is needed, because many can wait for the store. */
 export interface SealedOutcome {
-  /** The length of the text. */
   readonly length: number;
-  /** Returns the same text at each call. */
   text(): string;
 }
 
-/** A function of its own, so that the closure keeps nothing but the bytes. */
+/** A separate function, so that the closure retains only the bytes. */
 function sealedOf(name: string, ...parts: readonly Buffer[]): SealedOutcome {
   return {
     length: parts.reduce((sum, { length }) => sum + 1 + 4 * Math.ceil(length / 3), name.length),
@@ -26,11 +24,10 @@ function sealedOf(name: string, ...parts: readonly Buffer[]): SealedOutcome {
   };
 }
 
-/** Converts outcomes to the strings that records hold, and back. Encrypts them if the module has keys. */
+/** Converts outcomes to the strings in records, and back: `plain.<data>`, or `<key ID>.<IV>.<data>.<tag>`. */
 export class RecordCodec {
   readonly #keys: ReadonlyMap<string, Buffer>;
 
-  /** @throws LockOptionsError when a key is not 32 bytes long, or `current` names no key */
   constructor(private readonly encryption: IdempotencyEncryption | undefined) {
     const callSite = 'IdempotencyModule: encryption';
     const keys = Object.entries(encryption?.keys ?? {}).map(([id, key]): [string, Buffer] => {
@@ -45,7 +42,7 @@ export class RecordCodec {
     }
   }
 
-  /** Binds encrypted content to the record's `key`. @throws if the outcome cannot be serialized */
+  /** Binds encrypted content to the record's `key`, so that it cannot be copied to another record. */
   seal(outcome: StoredOutcome, key: string): SealedOutcome {
     const bytes = serialize(outcome);
     if (!this.encryption) return sealedOf(PLAIN, bytes);
@@ -56,7 +53,6 @@ export class RecordCodec {
     return sealedOf(current, iv, sealed, cipher.getAuthTag());
   }
 
-  /** @throws if the record is not understood, or is not encrypted with one of the module's keys */
   decode(content: unknown, key: string): StoredOutcome {
     const outcome = typeof content === 'string' ? deserialize(this.#bytesOf(content, key)) : content;
     if (!isStoredOutcome(outcome)) throw unknownFormat();

@@ -11,11 +11,10 @@ import type { RecordBackend } from './record-backend.js';
 import type { SealedOutcome } from './record-codec.js';
 
 const COMPLETE_BACKOFF = { initial: 20, max: 500 };
-/** Slower, because after an incident many late calls can wait for their successors, at two requests for each poll. */
+/** Slower, because after an incident many late calls can poll for their successors, with two requests each. */
 const TAKEN_OVER_BACKOFF = { initial: 20, max: 2_000 };
-/** The length from which a store may refuse content for its size. Shorter content never gets the substitute. */
+/** The length from which a store may refuse content for its size. */
 const LARGE_CONTENT_LENGTH = 64_000;
-/** The number of consecutive refusals after which the substitute is written. */
 const MAX_REFUSALS = 5;
 /** A slower failure is probably a timeout, which congestion causes too. This is half the usual `commandTimeout`. */
 const REFUSAL_MS = 500;
@@ -25,30 +24,25 @@ const SUBSTITUTE_AFTER = 3 / 4;
 const MAX_WRITE_LENGTH = 4_000_000;
 const TAKEN_OVER = Symbol('taken over');
 
-/** What a call may write into its record. */
 interface Completion {
   readonly content: SealedOutcome;
   /** Creates a small record without the outcome, for a store that refuses `content`. */
   readonly substitute: () => SealedOutcome;
-  /** How long the record is kept, in ms. */
+  /** In ms. */
   readonly retain: number;
 }
 
-/** What a record holds: content of this call, or that of another call. */
+/** The content of this call, or that of another. */
 type Recorded = SealedOutcome | { readonly response: unknown };
 
 interface LeaseListener {
-  /**
-   * Called at most once, as soon as it is known that another call may run the callback too.
-   *
-   * @param warning for the log, unless the result of `complete()` tells the same
-   */
+  /** Called at most once, when another call may run the callback too. Has no `warning` if `complete()` reports it. */
   onPossibleDuplicate(reason: DuplicateReason, warning?: string): void;
   /** Called when the lease no longer holds its key, and possibly again later. */
   onEnd(): void;
 }
 
-/** Limits the completions in flight to one store. Content that it may refuse does not hold up or fail the rest. */
+/** Limits the writes in flight to one store. Large ones, which it may refuse, do not hold up the small ones. */
 export class RecordWrites {
   readonly #small = new Throttle(MAX_WRITE_LENGTH);
   readonly #large = new Throttle(MAX_WRITE_LENGTH);
@@ -62,19 +56,17 @@ export class RecordWrites {
 export class RecordLease implements Activity {
   #renewal: Timer | undefined;
   readonly #maxHoldTimer: Timer | undefined;
-  /** Whether the call has begun to complete or release its record. */
   #isSettling = false;
   #ended = false;
   #hasReportedDuplicate = false;
-  /** The time until which the store has promised the lease. */
   #validUntil: number;
-  /** The contents whose write has failed with an error. It may have succeeded on the server. */
+  /** The contents whose write has failed, but may have succeeded on the server. */
   readonly #unconfirmed = new Set<SealedOutcome>();
   /** When the latest write was passed to the store, or `undefined` if it failed before its turn. */
   #sentAt: number | undefined;
   /** Whether `maxHold` has freed the key. The call can still complete its record, as after a loss. */
   isRevoked = false;
-  /** Describes the last request that has failed, for the end of a log line. */
+  /** A suffix for log lines. */
   failureNote = '';
 
   constructor(
@@ -95,14 +87,12 @@ export class RecordLease implements Activity {
   }
 
   /**
-   * Replaces the lease with a completed record, retrying as the same owner for `lockTtl`. If another call has taken
-   * over, waits for it like a repeated call. Never rejects.
+   * Replaces the lease with a completed record, retrying for `lockTtl`. If another call has taken over, waits for it.
+   * Resolves to the record's content, or `undefined` if there is none. Never rejects.
    *
-   * Content that is too large can fail in any way, even with a closed connection or a timeout. Unlike in an outage, the
-   * lease can then still be renewed. The substitute is written in that case, so that the call does not run again: soon
-   * if the store refuses the content at once, and otherwise near the end of the retries.
-   *
-   * @returns the content of the record, which is another call's if that took over; `undefined` if there is none
+   * Oversized content can fail in any way, even with a timeout, but unlike in an outage the lease can still be renewed.
+   * The substitute is then written, so that the call does not run again: soon if the store refuses the content at once,
+   * and otherwise near the end of the retries.
    */
   async complete(completion: Completion): Promise<Recorded | undefined> {
     this.#isSettling = true;
@@ -111,7 +101,7 @@ export class RecordLease implements Activity {
       this.#tryComplete(content, completion.retain).catch((error: unknown) => this.#onFailure('completion', error));
     const isLarge = completion.content.length >= LARGE_CONTENT_LENGTH;
     const start = this.clock.now();
-    // The writes that have failed although the store was available, and the latest run of quick ones among them.
+    // The writes that failed although the store was available, and how many of the latest failed quickly.
     let [failures, refusals] = [0, 0];
     for (let retries = 0; ; retries += 1) {
       const elapsed = this.clock.now() - start;
@@ -139,7 +129,6 @@ export class RecordLease implements Activity {
     }
   }
 
-  /** Frees the key for the next call. If the store is unavailable, that is retried in the background. */
   async release(): Promise<void> {
     this.#isSettling = true;
     try {
@@ -161,7 +150,6 @@ export class RecordLease implements Activity {
     );
   }
 
-  /** Stops renewals and retries. */
   #end(): void {
     this.#ended = true;
     this.#renewal?.cancel();
@@ -169,7 +157,6 @@ export class RecordLease implements Activity {
     this.listener.onEnd();
   }
 
-  /** Frees the key without waiting for the callback, which may hang. */
   #revoke(): void {
     // The outcome is known, so freeing the key could only cause a second run.
     if (this.#isSettling) return;
@@ -248,7 +235,6 @@ export class RecordLease implements Activity {
     });
   }
 
-  /** Decides by the clock whether the lease is lost, where no reply of the store tells. */
   #checkExpiry(): void {
     if (this.clock.now() >= this.#validUntil) this.#onLost();
   }

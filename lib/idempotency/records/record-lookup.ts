@@ -9,20 +9,17 @@ import { show } from '../../utils/show.js';
 import { candidatesFor, type Selection } from './record-candidates.js';
 import type { RecordCodec } from './record-codec.js';
 
-/** The number of reads in flight. More would delay the calls of the application. */
+/** More concurrent reads would delay the calls of the application. */
 const MAX_READS = 16;
 
 /** Selects a record for `IdempotencyService.inspect()` and `forget()`. */
 export interface IdempotencyRecordOptions {
   /**
-   * The operation as events name it, such as `refund:*` or `POST /orders`, but with the value of each `<this.…>`
-   * placeholder. `'run()'` selects the records of `run()`. Default: any operation that has a record for the key.
+   * The operation as events name it, such as `refund:*`, `POST /orders` or `run()`, but with the value of each
+   * `<this.…>` placeholder. Default: any operation that has a record for the key.
    */
   readonly operation?: string | undefined;
-  /**
-   * The scope of a `header()` key, such as a user's ID, or `'global'`. The key is then the value of the header, and
-   * `operation` its route.
-   */
+  /** The scope of a `header()` key: a caller's ID, or `'global'`. `operation` must then be its route. */
   readonly scope?: string | number | undefined;
   /** The name of the record store, if the module has several. @default 'default' */
   readonly store?: string | undefined;
@@ -37,11 +34,10 @@ export interface IdempotencyRecord {
   readonly state: 'running' | 'completed';
   /**
    * What a completed call has stored.
-   *
    * - `result`: what it returned, after `serialize`.
    * - `response`: an HTTP response, whose body is a string unless it is binary, or an `HttpException`.
    * - `notReplayable`: nothing, because its outcome could not be stored.
-   * - `unreadable`: content that this process cannot decode, as without its encryption key.
+   * - `unreadable`: content that this process cannot decode or decrypt.
    */
   readonly outcome?:
     | { readonly kind: 'result'; readonly result: unknown }
@@ -49,7 +45,6 @@ export interface IdempotencyRecord {
     | { readonly kind: 'notReplayable' | 'unreadable'; readonly reason: string };
 }
 
-/** What a lookup needs to know of an application. */
 interface RecordContext {
   readonly codec: RecordCodec;
   readonly operations: { readonly names: readonly string[] };
@@ -82,7 +77,6 @@ const textOrBytes = (body: string | Buffer | undefined): unknown =>
 export class RecordLookup {
   readonly #records: Records;
 
-  /** @throws LockOptionsError if the store lacks the optional methods */
   constructor(
     private readonly context: RecordContext,
     private readonly backend: NamedStore<RecordStore>,
@@ -98,7 +92,6 @@ export class RecordLookup {
     this.#records = store;
   }
 
-  /** @throws LockOptionsError if several operations have a record */
   async find(key: string, selection: Selection): Promise<FoundRecord | undefined> {
     const { context, callSite } = this;
     const places = candidatesFor(key, selection, context.operations.names, callSite).flatMap(
@@ -116,11 +109,7 @@ export class RecordLookup {
     return shown && { record: this.#describe(shown), copies };
   }
 
-  /**
-   * Deletes every copy of a record, and returns whether one still existed.
-   *
-   * @throws IdempotencyConflictError if its call is running
-   */
+  /** Returns whether any copy still existed. */
   async forget({ record: { key, state }, copies }: FoundRecord): Promise<boolean> {
     if (state === 'running') throw new IdempotencyConflictError(key, 0);
     let hasDeleted = false;

@@ -3,7 +3,6 @@ import { AsyncContext } from '../../utils/async-context.js';
 import { show } from '../../utils/show.js';
 
 interface RunningCall {
-  /** The store and the key of its record. */
   readonly id: string;
   hasEnded: boolean;
 }
@@ -25,7 +24,6 @@ export class RunningCalls {
     return this.#current().length > 0;
   }
 
-  /** @throws LockOptionsError if the current code is a part of a call with this `id` */
   refuseNested(id: string, { callSite, key }: { readonly callSite: string; readonly key: string }): void {
     if (!this.#current().some((call) => call.id === id)) return;
     throw optionError(
