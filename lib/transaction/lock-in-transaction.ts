@@ -15,69 +15,33 @@ import {
 
 /** A lock that is held until its transaction ends. It has no release method. */
 export interface TransactionHold {
-  /** The locked key, with its UUIDs and ObjectIds in lower case. For a list, all, sorted and joined with `, `. */
+  /** The key, with UUIDs and ObjectIds in lower case. A list is sorted, and joined with `, `. */
   readonly key: string;
   /**
-   * A token for fencing writes outside the database, or `undefined` without `fencing: true`. It is greater than that of
-   * every earlier holder of the key with the same `table`, even one that rolled back. It is not comparable with the
-   * tokens of a store. A list has one token, which holds for each of its keys.
+   * The token for fencing writes outside the database, with `fencing: true`. It exceeds that of every earlier holder of
+   * the keys with the same `table`, even one that rolled back. It is not comparable with the tokens of a store.
    */
   readonly fencingToken: bigint | undefined;
 }
 
-/**
- * Acquires the lock on `key` within the caller's open transaction, together with a fencing token. The result can be
- * passed to `fencingHeaders()`, `fencedRow()` or `fencedKey()`. The other overload describes the lock and its errors.
- */
+/** Locks `key` until the transaction ends, and issues a token for `fencingHeaders()` or `fencedKey()`. */
 export function lockInTransaction(
   tx: SqlClient,
   key: string | readonly string[],
   options: TransactionLockOptions & { readonly fencing: true },
 ): Promise<TransactionHold & { readonly fencingToken: bigint }>;
 /**
- * Acquires the lock on `key` within the caller's open transaction. The server releases it at commit or rollback, so the
- * next holder sees this holder's writes. There is no manual release, no ttl and no renewal. If the process crashes, the
- * server releases it at once, or when a running statement has ended. The lock is reentrant within one transaction.
+ * Locks `key` until the caller's open transaction commits or rolls back. The lock is reentrant within the transaction.
+ * It excludes only `lockInTransaction()` calls with the same `mode` and `table`.
  *
- * Await it before the transaction reads the protected data, and use `READ COMMITTED`. Otherwise, a snapshot can
- * hide those writes. On PostgreSQL, the call fails at any higher level. On MySQL and MariaDB, it fails under
- * `REPEATABLE READ` if the key has had another holder since the transaction's first read or lock.
+ * Await it before the transaction reads the protected data, and use `READ COMMITTED`, or a snapshot can hide the
+ * previous holder's writes.
  *
- * The lock excludes only other `lockInTransaction()` calls with the same `mode`, and for row locks the same `table`. It
- * does not exclude the users of a lock store, and needs no `LockModule`. It works behind PgBouncer in transaction mode.
- * It is local to one server, so Galera and multi-primary Group Replication do not lock the key on other nodes.
- *
- * Concurrent calls in one transaction run one at a time, and never undo its other statements. A failure other than
- * contention also fails the calls that are queued behind it. A concurrent branch can outlive a rollback: with pg,
- * mysql2, TypeORM and Drizzle, its statements are then committed one by one, or run in another request's transaction.
- * On MySQL and MariaDB, a deadlock rolls back at once, so even `Promise.allSettled()` does not prevent that.
- *
- * Acquire the lock in the outer transaction, while no nested one is running. On PostgreSQL, rolling back to an earlier
- * savepoint releases it. On MySQL 8 with `REPEATABLE READ`, such a rollback blocks other transactions that lock a key
- * for the first time, until yours ends. On MySQL and MariaDB, a concurrent nested transaction and a call can make each
- * other fail.
- *
- * A lock on a standby or a demoted primary would exclude nobody, so the call fails there with `LockUnavailableError`.
- * It checks for recovery and `default_transaction_read_only` on PostgreSQL, and for `read_only` and `innodb_read_only`
- * on MySQL and MariaDB. Roll back and discard the connection (`client.release(true)` with pg, `connection.destroy()`
- * with mysql2), so that the pool connects to the new primary. A transaction that holds a lock is not notified of a
- * failover, nor is one that waits on PostgreSQL.
- *
- * @param tx an open transaction on PostgreSQL, MySQL or MariaDB: a driver's connection after `BEGIN`, or what an ORM
- *   passes to its transaction callback
- * @param key the key to lock, compared byte by byte, apart from the case of UUIDs and ObjectIds. A list is locked in
- *   sorted order, with one `wait`. If it fails, some of its keys may stay locked until the transaction ends
- * @throws LockContendedError when another transaction held the key for longer than `wait`; the transaction remains
- *   usable
- * @throws LockTransactionError when the transaction is a deadlock victim, has an old snapshot or cannot continue;
- *   `error.transaction` gives its state
- * @throws LockUnavailableError when the server failed or did not reply, PostgreSQL's lock table is full, or the library
- *   ended the transaction during the call; roll back. With `retryable: false`, the transaction is read-only
- * @throws LockOptionsError when `tx` is not an open transaction, an option is invalid, or a table is missing, lacks a
- *   column or a privilege, is not InnoDB, or has row-level security; roll back, because on MySQL and MariaDB the key
- *   may stay locked until then. Nothing checks the tables at start-up
- * @throws LockKeyError when a key is not a well-formed string of 1 to 2,048 characters, or a list is empty or has
- *   more than 1,000 keys
+ * @param tx a driver's connection after `BEGIN`, or an ORM's transaction, on PostgreSQL, MySQL or MariaDB
+ * @param key a key, or a list, which is locked in sorted order
+ * @throws LockContendedError after `wait`; the transaction remains usable
+ * @throws LockTransactionError after a deadlock or with an old snapshot; retry the transaction
+ * @throws LockUnavailableError, LockOptionsError if the server, `tx` or a table is unusable; roll back
  */
 export function lockInTransaction(
   tx: SqlClient,
@@ -102,7 +66,6 @@ export async function lockInTransaction(
   return { key: keys.join(', '), fencingToken };
 }
 
-/** Acquires the keys in their order, and returns a fencing token if the settings ask for one. */
 export function lockInSession(
   session: TransactionExecutor,
   keys: readonly string[],
@@ -113,7 +76,7 @@ export function lockInSession(
   return runQueued(lock, (dialect) => acquire(lock, dialect));
 }
 
-/** Returns an identifier of the open transaction. Several `tx` objects can wrap one, and a connection serves many. */
+/** Asks the server, because several `tx` objects can wrap one transaction, and a connection serves many. */
 export function identifyTransaction(
   session: TransactionExecutor,
   key: string,
@@ -123,7 +86,6 @@ export function identifyTransaction(
   return runQueued(lock, (dialect) => dialect.identify(lock));
 }
 
-/** Runs the statements of a call after the earlier calls on its connection, and explains their errors. */
 function runQueued<T>(lock: TransactionLock, work: (dialect: TransactionLockDialect) => Promise<T>): Promise<T> {
   const { session, key, settings } = lock;
   const dialect = session.dialect === 'postgres' ? postgresTransactionLock : mysqlTransactionLock;
@@ -144,8 +106,8 @@ function runQueued<T>(lock: TransactionLock, work: (dialect: TransactionLockDial
 }
 
 /**
- * The numbers of the calls that are running. Calls through different wrappers of one connection can overlap, so each
- * needs a name of its own. Names are reused, since each adds entries to the server's statement statistics.
+ * The numbers of the running calls. Calls through different wrappers of one connection can overlap, so each needs its
+ * own name. Names are reused, since each adds entries to the server's statement statistics.
  */
 const running = new Set<number>();
 
@@ -160,10 +122,7 @@ async function acquire(lock: TransactionLock, dialect: TransactionLockDialect): 
   }
 }
 
-/**
- * Whether an error is already the one that the caller receives. A reply that was not understood is still to be reported
- * as an outage.
- */
+/** Whether an error needs no conversion. A reply that was not understood must still become an outage. */
 function isForCaller(error: unknown): error is LockError {
   return isLockError(error) && error.code !== LockErrorCode.Store;
 }

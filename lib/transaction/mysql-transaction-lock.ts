@@ -43,12 +43,9 @@ const MAX_WAIT_SECONDS = 100_000_000;
 export const watchedPools = new WeakSet<object>();
 
 /**
- * Locks rows. A statement that fails undoes only itself.
- *
- * The application can roll back at any point of a call, as when another branch of a `Promise.all()` fails. The next
- * statement then runs outside a transaction, and those after it in the transaction of the connection's next user. If
- * a row were locked there, a deadlock would roll that transaction back without its owner noticing. So the transaction
- * is verified directly before each statement that locks the rows.
+ * Locks rows. The application can roll back at any point of a call, as when another branch of a `Promise.all()` fails.
+ * Later statements can then reach the transaction of the connection's next user, which a deadlock would roll back
+ * unnoticed. So the transaction is verified directly before each statement that locks the rows.
  *
  * One plain read after the grant checks the snapshot. No other statement may start that snapshot, which rules out every
  * `SELECT` from a table without `FOR UPDATE`.
@@ -87,8 +84,8 @@ export const mysqlTransactionLock: TransactionLockDialect = {
   },
 
   // Reading the ID of a transaction needs privileges, so this counts the session's BEGIN, COMMIT and ROLLBACK
-  // statements. Some pools reset a connection, which restarts the counts. That also clears the UUID, so the result
-  // still changes. SET instead of SELECT … INTO would tie a connection of ProxySQL to one host group.
+  // statements. A pool's reset of the connection restarts the counts, but also clears the UUID. SET instead of SELECT …
+  // INTO would tie a connection of ProxySQL to one host group.
   async identify(lock: TransactionLock): Promise<string> {
     if (watchedPools.has(lock.session.origin)) {
       const [, seen] = await sendMarked((mark) => lock.execute(`DO 0 ${mark}`));
@@ -110,9 +107,8 @@ export const mysqlTransactionLock: TransactionLockDialect = {
 type Savepoint = 'outer' | 'middle' | 'inner';
 
 /**
- * Shows that a call is still in the transaction in which it began. Where the driver's watch cannot tell, savepoints do:
- * outside a transaction, SAVEPOINT has no effect and its release fails. No other check works on both MySQL and MariaDB
- * without privileges.
+ * Proves that a call is still in its transaction. Where the driver is not watched, it uses savepoints, whose release
+ * fails outside the transaction. No other check works on both MySQL and MariaDB without privileges.
  */
 class TransactionProof {
   seen: SeenTransaction | undefined;
@@ -123,7 +119,6 @@ class TransactionProof {
     private readonly name: string,
   ) {}
 
-  /** Sets the savepoints, unless the watch shows an open transaction. */
   async ensure(): Promise<void> {
     if (this.#hasSavepoints || this.seen?.isOpen()) return;
     this.#hasSavepoints = true;
@@ -144,7 +139,7 @@ class TransactionProof {
     if (this.#hasEnded) throw notInTransaction(this.lock.settings.callSite, this.lock.key, 'mysql', undefined);
   }
 
-  /** Ends a call that has failed. Returns the state of the transaction, if that reveals it. */
+  /** Ends a failed call, and returns the state of the transaction if it is known. */
   async stateAfterFailure(): Promise<TransactionState | undefined> {
     if (this.lock.hasTimedOut) return undefined;
     try {
@@ -167,11 +162,9 @@ class TransactionProof {
 }
 
 /**
- * Returns a condition for each row of the keys that the transaction's reads see, which only that version of it meets.
- * Every holder changes the row, so a snapshot that lacks the latest version also lacks the other writes of that holder.
- *
- * Without an earlier read, this one starts the snapshot. That cannot be avoided: the server reports neither whether a
- * transaction has one, nor its isolation level.
+ * Returns a condition for each key's row that matches only the version in the transaction's snapshot. Every holder
+ * changes the row, so a snapshot that lacks the latest version also lacks that holder's other writes. This read may
+ * itself start the snapshot: the server reports neither whether a transaction has one, nor its isolation level.
  */
 async function visibleVersions(lock: TransactionLock): Promise<string[]> {
   const rows = await lock.all(
@@ -203,10 +196,7 @@ async function together<T extends readonly unknown[] | []>(replies: T): Promise<
   return Promise.all(replies);
 }
 
-/**
- * Takes a fencing token from the table's counter while the lock is held. The row has a random key, so that no other
- * transaction waits for it.
- */
+/** Takes a token from the table's counter under the lock. The row's key is random, so that nobody waits for it. */
 async function nextToken(lock: TransactionLock): Promise<bigint> {
   const table = `\`${lock.settings.tables.fence}\``;
   const id = `X'${randomBytes(16).toString('hex')}'`;
@@ -219,7 +209,6 @@ async function nextToken(lock: TransactionLock): Promise<bigint> {
   return readBigint(token, 'token');
 }
 
-/** Explains why the acquisition failed, or returns `undefined` to report the server's error. */
 function explain(
   error: unknown,
   lock: TransactionLock,
@@ -270,7 +259,6 @@ function explain(
 
 type MysqlSession = Awaited<ReturnType<typeof readSession>>;
 
-/** Reads the server type and the settings of a session. Rejects if the server is read-only. */
 async function readSession(lock: TransactionLock, mark: string) {
   const { server, seconds, ends, modes, name, demoted } = await lock.one(
     'SELECT VERSION() AS server, @@SESSION.innodb_lock_wait_timeout AS seconds, @@SESSION.sql_mode AS modes, ' +
@@ -323,11 +311,9 @@ async function showCreateTable(lock: TransactionLock, session: MysqlSession, nam
 }
 
 /**
- * Returns the statement that inserts or locks each key's row, in their order, until the transaction ends.
- *
- * `SELECT … FOR UPDATE` on a missing row would take a gap lock, and concurrent callers would block each other's
- * inserts. `INSERT IGNORE` would take only a shared lock on an existing row, whereas `ON DUPLICATE KEY UPDATE` takes an
- * exclusive one. A transaction sees its own change, so the row stays as it is until the snapshot has been checked.
+ * `SELECT … FOR UPDATE` would take a gap lock for a missing row, which blocks other inserts, and `INSERT IGNORE` only a
+ * shared lock on an existing one. A transaction sees its own change, so the row stays unchanged until the snapshot has
+ * been checked.
  */
 function lockRowsStatement({ settings, keys }: TransactionLock, checksSnapshot: boolean): string {
   return (
@@ -337,7 +323,7 @@ function lockRowsStatement({ settings, keys }: TransactionLock, checksSnapshot: 
   );
 }
 
-/** Runs a statement whose wait for a row lock is limited to the remainder of the call's `wait`. */
+/** Limits a statement's wait for a row lock to the remaining `wait`. */
 async function runBounded(lock: TransactionLock, session: MysqlSession, text: string): Promise<void> {
   const wait = Math.max(0, lock.remaining);
   if (session.isMariadb) {
@@ -353,9 +339,7 @@ async function runBounded(lock: TransactionLock, session: MysqlSession, text: st
   ]);
 }
 
-/**
- * Limits the wait with `max_statement_time`, which has millisecond precision; InnoDB's timeout counts whole seconds.
- */
+/** Limits the wait with `max_statement_time`, because InnoDB's timeout counts whole seconds. */
 async function runOnMariadb(lock: TransactionLock, session: MysqlSession, text: string, wait: number): Promise<void> {
   const tryOnce = () => lock.execute(`SET STATEMENT innodb_lock_wait_timeout = 0 FOR ${text}`);
   if (lock.settings.wait === 0) {

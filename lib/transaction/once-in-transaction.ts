@@ -37,37 +37,19 @@ const OPTION_NAMES: readonly string[] = [
 const MAX_SIZE = rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1));
 const DEFAULT_RETAIN_MS = 30 * 24 * 3_600_000;
 
-/**
- * The options of `onceInTransaction()`.
- *
- * `wait` is how long a call waits for another transaction with the same key. On SQLite, the connection's busy timeout
- * applies instead. `commandTimeout` covers only taking the lock.
- */
+/** The options of `onceInTransaction()`. On SQLite, the connection's busy timeout replaces `wait`. */
 export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
-  /**
-   * How long the record is valid, at most 365 days. After that, the callback runs again for the same key. The default
-   * is longer than that of `@Idempotent()`, whose records may take memory in Redis.
-   * @default '30d'
-   */
+  /** How long the record is valid, at most 365 days. After that, the callback runs again. @default '30d' */
   readonly retain?: Duration;
   /**
-   * Plain data that identifies the content of the call, such as `{ amount }`. A repeated call with other data, or with
-   * none, fails with `IdempotencyMismatchError`. A record without a fingerprint is replayed to any call.
+   * Plain data, such as `{ amount }`, that a repeat must equal. Otherwise it fails with `IdempotencyMismatchError`. A
+   * record without a fingerprint is replayed to any call.
    */
   readonly fingerprint?: unknown;
-  /**
-   * The largest result that is stored, in bytes of UTF-8. A larger one is returned, and repeated calls fail with
-   * `IdempotencyNotReplayableError`.
-   * @default 1_000_000
-   */
+  /** The largest result that is stored, in bytes. The repeats of a larger one fail with 410. @default 1_000_000 */
   readonly maxSize?: number;
-  /**
-   * The record table, which must exist: see the feature `'once'` of `postgresSchema()`, `mysqlSchema()` and
-   * `sqliteSchema()`.
-   *
-   * @default 'distributed_lock_once'
-   */
+  /** The record table, which the migration for the feature `'once'` creates. @default 'distributed_lock_once' */
   readonly table?: string;
 }
 
@@ -89,18 +71,16 @@ export type PlainData =
   | { readonly [name: string]: PlainData };
 
 /**
- * The result of `onceInTransaction()`: whether this call ran the callback, and what the callback returned. A repeated
- * call receives `undefined` in place of a result that is not plain data. TypeScript cannot distinguish an interface
- * from a class, so the type includes `undefined` for both.
- *
- * For the `any` of a raw query, the compiler cannot warn you.
+ * Whether this call ran the callback, and what the callback returned. A repeat receives `undefined` in place of a
+ * result that is not plain data. TypeScript cannot distinguish an interface from a class, so the type includes
+ * `undefined` for both.
  */
 export type OnceResult<T, Replayed = T extends PlainData ? T : T | undefined> =
   { readonly first: true; readonly result: T } | { readonly first: false; readonly result: Replayed };
 
 /**
- * The last unfinished call, by transaction and enclosing calls. The server identifies the transaction, because the
- * application can roll back during a call, and the connection then serves another one.
+ * The last unfinished call, by transaction and enclosing calls. The server identifies the transaction, because after a
+ * rollback during a call, the connection serves another one.
  */
 const lastCalls = new Map<string, Promise<unknown>>();
 /** The number of unfinished calls, by connection. */
@@ -110,43 +90,17 @@ const enclosingCalls = new AsyncContext<
 >();
 
 /**
- * Runs the callback `body` once per key, within the caller's open transaction. Its writes and the record of the call
- * commit or roll back together, so effects in that database happen exactly once, even after a crash. A concurrent call
- * with the same key waits for the first transaction, and receives its result if it commits.
+ * Runs `body` once per key, within the caller's open transaction, so that its writes and its record commit together. A
+ * repeat waits for that commit and receives the result, which must be plain data unless `serialize` is set.
  *
- * Call it before the transaction reads the data that the callback depends on. It covers only effects in the database: a
- * rollback cannot undo a charge made through another service. Await it before the transaction ends, because a callback
- * that outlasts a rollback writes outside the transaction.
+ * Await it before the transaction reads the data that `body` depends on. After any error, roll back, unless it is
+ * contention for `key` itself.
  *
- * The calls in one transaction run one after the other, even in a `Promise.all()`. If one fails, those behind it fail
- * with the same error. Except on SQLite, contention for the key fails only its own call, so you can catch that error
- * and commit the others. A `LockContendedError` from a lock inside the callback needs a rollback, because the callback
- * may have written. Acquire such locks before the first write.
- *
- * Each key holds a database lock until the transaction ends. On PostgreSQL, that is an advisory lock. The server has
- * room for a few thousand, so commit many keys in batches, such as of 100. All schemas share these locks, so put the
- * tenant into the key even if it has its own schema.
- *
- * On MySQL and MariaDB, a waiting call can fail with `LockTransactionError` when the preceding transaction rolls back;
- * retry, as after any deadlock. Unless `LockModule` watches mysql2, a call runs `SHOW SESSION STATUS`, and assigns the
- * variable `@nestjs_distributed_lock_session`, to tell one transaction from the next. A proxy such as ProxySQL or RDS
- * Proxy then stops sharing that server connection, until it is closed or reset.
- *
- * @param tx the same as for `lockInTransaction()`, or a transaction of SQLite
- * @param key identifies the call. A UUID or an ObjectId in it means the same in upper and in lower case
- * @param body its result is stored for repeated calls if it is plain data, or if `serialize` and `deserialize` are set.
- *   For any other result, such as an entity or TypeORM's `UpdateResult`, they receive `undefined`, and a warning is
- *   logged once for each class
- * @throws LockOptionsError when a table is missing or unusable, `serialize` does not return plain data, or
- *   `deserialize` returns nothing; roll back
- * @throws LockContendedError when the first transaction did not end within `wait`; the transaction remains usable
- * @throws LockTransactionError when another transaction has committed the same key meanwhile (`REPEATABLE READ`,
- *   `SERIALIZABLE`); retry the transaction
- * @throws LockUnavailableError when PostgreSQL's lock table, which holds the keys of all open transactions, is full;
- *   roll back, and commit in batches
- * @throws IdempotencyMismatchError when the key was used with another `fingerprint`; the callback does not run
- * @throws IdempotencyNotReplayableError when the callback has run, but its result was not stored or cannot be read
- * @throws any error of the callback; roll back, and a later call runs it again
+ * @param tx as for `lockInTransaction()`, or a transaction of SQLite
+ * @throws LockContendedError if the first transaction outlasts `wait`
+ * @throws LockTransactionError after a deadlock or a serialization failure; retry the transaction
+ * @throws IdempotencyMismatchError if the key was used with another `fingerprint`
+ * @throws IdempotencyNotReplayableError if the earlier result could not be stored or read
  */
 export function onceInTransaction<T>(tx: SqlClient, key: string, body: () => T | Promise<T>): Promise<OnceResult<T>>;
 export function onceInTransaction<T>(

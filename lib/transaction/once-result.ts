@@ -10,15 +10,11 @@ import { CALL_SITE } from './once-table.js';
 /** Stored instead of a result. It is not base64, so no result can equal it. */
 const NOT_REPLAYABLE = '-';
 
-/**
- * A fingerprint follows the result, where 0.1.0 ignores it: its base64 decoder skips the dot, and V8 stops reading at
- * the end of the value.
- */
+/** A fingerprint follows the result, where 0.1.0 ignores it: base64 skips the dot, and V8 stops after the value. */
 const FINGERPRINT_SUFFIX = /\.([\da-f]{64})$/;
 
 const logger = escapingLogger('onceInTransaction');
 
-/** What a call needs to store or replay its result. */
 export interface OnceCall<T> extends ResultCodec<T> {
   readonly key: string;
   /** The digest, or `''` for a call without a fingerprint. */
@@ -53,7 +49,6 @@ async function encode<T>(result: T, call: OnceCall<T>): Promise<string> {
   return NOT_REPLAYABLE;
 }
 
-/** The kinds of result that a warning has named, such as `an instance of Order`. */
 const reportedKinds = new Set<string>();
 
 /** Does not fail the transaction, because drivers and ORMs return class instances, which many callers ignore. */

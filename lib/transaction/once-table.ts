@@ -19,19 +19,14 @@ import type { TransactionLockSettings } from './transaction-options.js';
 export const CALL_SITE = 'onceInTransaction()';
 const SERIALIZATION_FAILURE = '40001';
 
-/** The record table, as one call sees it. */
 export interface OnceTable {
-  /** Identifies the transaction. */
   readonly transaction: string;
   readonly name: string;
   /** Whether `read()` takes long enough to notice a rollback that the caller is about to send. */
   readonly detectsRollback: boolean;
   /** Must be called at once. @param isFirst whether no other call of the transaction precedes this one */
   readonly onQueued?: (isFirst: boolean) => void;
-  /**
-   * Locks the row of the key's canonical form, and returns its stored result, if any. That of 0.1.0 is in the row of
-   * the key as it is spelled.
-   */
+  /** Locks the key's canonical row, and returns its result. 0.1.0 stored that under the key as it was spelled. */
   read(): Promise<string | undefined>;
   write(stored: string): Promise<unknown>;
 }
@@ -41,15 +36,14 @@ interface TableSettings {
   readonly table: string;
   /** In ms. */
   readonly retain: number;
-  /** As it is spelled. */
+  /** Not canonical, but as the caller spelled it. */
   readonly key: string;
 }
 
 // PostgreSQL and MySQL
 
-/** The statements of a record table. A row with an empty result is of an unfinished call, and counts as missing. */
+/** A row with an empty result belongs to an unfinished call, and is no record. */
 interface RecordStatements {
-  /** Locks the key, inserts or locks its row, and returns its result. */
   readonly lockAndRead: (
     session: TransactionExecutor,
     settings: TransactionLockSettings,
@@ -99,8 +93,8 @@ const POSTGRES: RecordStatements = {
 // MariaDB's mode EMPTY_STRING_IS_NULL turns an empty literal into NULL.
 const MYSQL_EMPTY = 'SPACE(0)';
 /**
- * An insert affects one row, a change two, and no change at most one. A record moves by a microsecond twice, so it
- * counts four, even if a trigger changes it too.
+ * The affected rows of the two-row insert, if the key has no record. An insert counts one, a change two, and no change
+ * at most one. A record's expiry moves by a microsecond twice, so it counts four, even if a trigger changes it too.
  */
 const WAS_RESET = 3;
 
@@ -138,17 +132,14 @@ const MYSQL: RecordStatements = {
 };
 
 /**
- * The identifier of the transaction by connection, kept for one iteration of the event loop. Calls that start together
- * share one request, so that none continues after another has timed out. A later call may already come from the
- * connection's next transaction.
+ * The transaction's identifier by connection, for one iteration of the event loop. Calls that start together share one
+ * request, so that none continues after another has timed out. A later call may belong to the next transaction.
  */
 const identities = new WeakMap<object, Promise<string>>();
 
 /**
- * Returns the table on a server. Reading a row takes a transaction lock.
- *
- * @param isAlone whether `tx` has no other call. The lock then starts early, and identifies the transaction on its way.
- *   It stops there if a call through another object precedes it
+ * @param isAlone whether `tx` has no other call. The lock then starts early, and identifies the transaction without a
+ * further round trip. It stops there if a call through another object precedes it
  */
 export async function serverTable(
   session: TransactionExecutor,
@@ -185,8 +176,8 @@ export async function serverTable(
 }
 
 /**
- * Awaits the insert that locks the row. A serialization failure means that another transaction committed the row after
- * this one's snapshot, so the callback has already run and must not run again.
+ * A serialization failure of the insert means that another transaction committed the row after this one's snapshot, so
+ * the callback must not run again.
  */
 async function reserve(insert: Promise<unknown>, key: string): Promise<unknown> {
   try {
@@ -202,7 +193,6 @@ async function reserve(insert: Promise<unknown>, key: string): Promise<unknown> 
   }
 }
 
-/** @throws LockUnavailableError if the reply is not understood */
 function readResult([row]: readonly Row[], key: string): string | undefined {
   try {
     return (row && readText(row['result'], 'result')) || undefined;
@@ -216,7 +206,7 @@ function readResult([row]: readonly Row[], key: string): string | undefined {
 const connectionIds = new WeakMap<object, number>();
 let nextConnectionId = 0;
 
-/** Returns the table of an SQLite file. Inserting a row locks the file until the transaction ends. */
+/** Inserting a row locks the whole file until the transaction ends. */
 export function sqliteTable(tx: SqlClient, { table, retain, key: spelled }: TableSettings): OnceTable {
   const key = canonicalKey(spelled);
   const session = transactionOf(tx, CALL_SITE);

@@ -37,12 +37,11 @@ let lastRequest = 0;
 
 /**
  * Takes free advisory locks in the statement that checks the server, and all others in a `DO` block. A wait that times
- * out is an error, which would abort the transaction, and a rollback to a savepoint would also undo what the
- * application has sent in the meantime. The block's `EXCEPTION` clause undoes only the block.
+ * out would abort the transaction, and a rollback to a savepoint would also undo the application's statements. The
+ * block's `EXCEPTION` clause undoes only the block.
  *
- * A block has neither parameters nor a result, so both pass through a transaction-local setting. With the keys in its
- * text, each would add an entry to `pg_stat_statements`. The setting ends with the transaction, so reading it back
- * also proves that one was open throughout.
+ * A block has neither parameters nor a result, so both pass through a transaction-local setting. Keys in its text would
+ * each add an entry to `pg_stat_statements`. Reading the setting back also proves that the transaction stayed open.
  */
 export const postgresTransactionLock: TransactionLockDialect = {
   // A read-only transaction.
@@ -103,10 +102,8 @@ function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
 }
 
 /**
- * Checks the server and the isolation level, and takes advisory locks up to the first that is busy. It leaves the
- * request for the block in `setting`.
- *
- * @returns whether the call has all that it asks for, and the transaction's identifier if that is needed
+ * Checks the server and the isolation level, takes advisory locks up to the first that is busy, and leaves the request
+ * for the block in `setting`.
  */
 async function attempt(lock: TransactionLock, setting: string, request: number, wait: number) {
   const { key, settings, extras } = lock;
@@ -147,7 +144,7 @@ async function attempt(lock: TransactionLock, setting: string, request: number, 
   return { isHeld: state === 'held', id: row['id'] };
 }
 
-/** Explains why the server refused to run the block. The block itself catches the errors of its tables. */
+/** Only for a refusal to run the block, which itself catches the errors of its tables. */
 function explainLanguage(error: unknown, { settings }: TransactionLock): LockError | undefined {
   const fix = LANGUAGE_FIXES[String(serverError(error).state)];
   return fix === undefined
@@ -155,7 +152,7 @@ function explainLanguage(error: unknown, { settings }: TransactionLock): LockErr
     : optionError(settings.callSite, `the lock is acquired in a PL/pgSQL block, but ${fix}`, error);
 }
 
-/** Returns an SQL expression for the value of a setting, which is NULL outside the transaction that has set it. */
+/** The value is NULL outside the transaction that has set it. */
 function jsonIn(setting: string): string {
   return `nullif(current_setting('${setting}', true), '')::jsonb`;
 }
@@ -191,14 +188,11 @@ END
 $lock$`;
 }
 
-/** Limits the next wait for a lock to the remaining time. A `lock_timeout` of 0 means unlimited. */
+/** A `lock_timeout` of 0 means unlimited. */
 const LIMIT_WAIT = `PERFORM set_config('lock_timeout', CASE WHEN deadline IS NULL THEN 0
       ELSE greatest(1, ceil(1000 * extract(epoch FROM deadline - clock_timestamp())))::int END::text, true);`;
 
-/**
- * Takes an advisory lock on two 32-bit integers from the key's SHA-256. PostgreSQL keeps such pairs separate from the
- * single 64-bit keys that session-level locks usually use.
- */
+/** Locks two 32-bit integers from the key's SHA-256, which cannot collide with the usual single 64-bit keys. */
 const LOCK_ADVISORY = `${LIMIT_WAIT}
     PERFORM pg_advisory_xact_lock((wanted ->> 'high')::int, (wanted ->> 'low')::int);`;
 
@@ -220,7 +214,7 @@ function lockRow(table: string): string {
     END LOOP;`;
 }
 
-/** Explains an error that the block has caught, after which the transaction is usable. */
+/** After an error that the block has caught, the transaction is still usable. */
 async function explainCaught(
   cause: { readonly code: string },
   lock: TransactionLock,
@@ -252,7 +246,7 @@ async function explainCaught(
   }
 }
 
-/** Returns whether `statement_timeout` ended the wait. A cancellation by an administrator has the same SQLSTATE. */
+/** A cancellation by an administrator has the same SQLSTATE as a `statement_timeout`. */
 async function wasStatementTimeout(lock: TransactionLock): Promise<boolean> {
   try {
     const { taken } = await lock.one("SELECT setting AS taken FROM pg_settings WHERE name = 'statement_timeout'");

@@ -12,33 +12,24 @@ import { throttledLog } from '../utils/throttled-log.js';
 
 /**
  * The reason why the lock was not acquired.
- *
- * - `deadlock`: the server chose this transaction as a deadlock victim (40P01, 1213).
- * - `conflict`: the key has had another holder since this transaction's snapshot (also 40001, 1020).
- * - `timeout`: the wait expired, and the whole transaction has been rolled back: by the server
- *   (`innodb_rollback_on_timeout`), or by the application during the wait, as at Prisma's timeout.
- * - `aborted`: an earlier statement of the transaction had already failed (25P02).
+ * - `deadlock`: the server chose this transaction as a deadlock victim.
+ * - `conflict`: the key has had another holder since this transaction's snapshot.
+ * - `timeout`: the wait expired, and the server (`innodb_rollback_on_timeout`) or the application has rolled back.
+ * - `aborted`: an earlier statement of the transaction had failed.
  */
 export type TransactionFailure = 'deadlock' | 'conflict' | 'timeout' | 'aborted';
 
 /**
  * The state of the caller's transaction after the failure.
- *
- * - `usable`: unchanged by the call.
- * - `rolled-back`: the whole transaction has been rolled back. On MySQL, every further statement would be committed
- *   immediately.
+ * - `usable`: unchanged by the call, as after a deadlock on PostgreSQL.
+ * - `rolled-back`: as after a deadlock on MySQL, which would commit every further statement immediately.
  * - `aborted`: it accepts only a rollback.
- *
- * After a deadlock, the state is `usable` on PostgreSQL, and `rolled-back` on MySQL and MariaDB. After a conflict, it
- * is `usable`, except on MariaDB with `innodb_snapshot_isolation`.
  */
 export type TransactionState = 'usable' | 'rolled-back' | 'aborted';
 
 /**
- * Reports that the lock was not acquired because of the state of the transaction. Roll back and retry the whole
- * transaction: retrying only the call would fail again, or run outside a transaction.
- *
- * It has the `code` of {@link LockUnavailableError}, because the failure is transient.
+ * Reports that the state of the transaction prevented the lock. Roll back and retry the whole transaction, not only the
+ * call. It has the `code` of {@link LockUnavailableError}, because the failure is transient.
  */
 export class LockTransactionError extends LockUnavailableError {
   constructor(
@@ -53,7 +44,6 @@ export class LockTransactionError extends LockUnavailableError {
   }
 }
 
-/** @param advice the state of the transaction and what to do next, for the message */
 export function deadlock(key: string, state: TransactionState, advice: string, cause: unknown): LockTransactionError {
   return new LockTransactionError(
     `"${key}" was not locked: the server detected a deadlock and chose this transaction as the victim. ${advice}.`,
@@ -65,7 +55,7 @@ export function deadlock(key: string, state: TransactionState, advice: string, c
 
 const logOldSnapshot = throttledLog((line) => escapingLogger('lockInTransaction').warn(line));
 
-/** Creates the error for a snapshot of MySQL that lacks a holder's commit. Logs it, because Nest logs no status 503. */
+/** Also logs the error, because Nest does not log a status 503. */
 export function oldSnapshot(key: string): LockTransactionError {
   const detail =
     `"${key}" has had another holder since this transaction's first read or lock, and REPEATABLE READ hides that holder's ` +
@@ -75,7 +65,7 @@ export function oldSnapshot(key: string): LockTransactionError {
   return new LockTransactionError(detail, 'conflict', 'usable', { key, cause: undefined });
 }
 
-/** Creates the error for a level with one snapshot on PostgreSQL, where the call itself takes it before it waits. */
+/** On PostgreSQL, the call itself starts the snapshot before it waits. */
 export function snapshotLevel(callSite: string, level: string): LockOptionsError {
   return optionError(
     callSite,
@@ -92,7 +82,6 @@ const HOW_TO_BEGIN = {
   sqlite: `BEGIN IMMEDIATE first, ${OWN_CONNECTION}. ${ONE_LOCK_ADVICE}`,
 };
 
-/** Creates the error for a connection without an open transaction. */
 export function notInTransaction(callSite: string, key: string, dialect: SqlDialect, cause: unknown): LockOptionsError {
   return optionError(
     callSite,
@@ -102,7 +91,6 @@ export function notInTransaction(callSite: string, key: string, dialect: SqlDial
   );
 }
 
-/** Creates the error for a transaction that has already ended. @param cause the library's error */
 export function ended(callSite: string, cause: unknown): LockOptionsError {
   return optionError(
     callSite,
@@ -111,10 +99,8 @@ export function ended(callSite: string, cause: unknown): LockOptionsError {
   );
 }
 
-/** The advice for a transaction that has ended while a call was waiting. */
 export const SHORTEN_WAIT = "If it has a timeout, as with Prisma's $transaction(), keep wait shorter than that";
 
-/** Creates the error for a transaction that has ended during a call. @param cause the library's error */
 export function interrupted(key: string, cause: unknown): LockUnavailableError {
   return new LockUnavailableError(`"${key}" was not locked: the transaction ended during the call. ${SHORTEN_WAIT}.`, {
     key,
@@ -122,11 +108,6 @@ export function interrupted(key: string, cause: unknown): LockUnavailableError {
   });
 }
 
-/**
- * Reports a failed statement as an outage.
- *
- * @param permanent the error codes for which a retry cannot help
- */
 export function unavailable(cause: unknown, key: string, permanent: readonly unknown[]): LockUnavailableError {
   const { state, errno } = serverError(cause);
   const retryable = !permanent.includes(state) && !permanent.includes(errno);
@@ -140,10 +121,7 @@ export function unavailable(cause: unknown, key: string, permanent: readonly unk
 /** PostgreSQL's SQLSTATE for a full lock table, and for any other lack of memory. */
 const OUT_OF_MEMORY = '53200';
 
-/**
- * Explains a full lock table of PostgreSQL. Returns `undefined` for any other error. The error is retryable, because
- * another transaction may have filled the table.
- */
+/** The error is retryable, because another transaction may have filled the table. */
 export function explainFullLockTable(cause: unknown, key: string): LockUnavailableError | undefined {
   if (serverError(cause).state !== OUT_OF_MEMORY) return undefined;
   return new LockUnavailableError(
@@ -154,7 +132,6 @@ export function explainFullLockTable(cause: unknown, key: string): LockUnavailab
   );
 }
 
-/** Explains an error that is due to a missing table, privilege or column. Returns `undefined` for any other. */
 export function explainTableError(error: unknown, user: TableUser): LockOptionsError | undefined {
   const { state, errno } = serverError(error);
   const fault =

@@ -7,49 +7,36 @@ import type { Row } from '../sql-access/tables/declaration.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 /**
- * The server-specific parts of a transaction lock. A dialect never rolls back, not even to a savepoint: the application
- * may have sent statements of its own in between. Where the server allows it, no statement starts the transaction's
- * snapshot before the lock is granted, and with `ignoreSnapshot`, none at all: the application may take another lock.
+ * The server-specific parts of a transaction lock. A dialect never rolls back, not even to a savepoint, because the
+ * application may have sent statements in between. Where the server allows it, no statement starts the snapshot before
+ * the grant, and with `ignoreSnapshot` none at all, because the application may take another lock.
  */
 export interface TransactionLockDialect {
-  /** The error codes for which a retry cannot help. */
+  /** The error codes that are not retryable. */
   readonly permanent: readonly unknown[];
   /**
-   * Acquires the keys in their order, and verifies that a transaction was open throughout.
-   *
+   * Acquires the keys in order, verifies that a transaction was open throughout, and returns any fencing token.
    * @param name an SQL identifier that no other running call has, for its state in the session
-   * @returns the fencing token, if the settings ask for one
-   * @throws the caller's error, or the server's if the dialect has no explanation for it
    */
   acquire(lock: TransactionLock, name: string): Promise<bigint | undefined>;
-  /**
-   * Returns a string that is the same throughout the open transaction, and differs for every other transaction, also
-   * on the same connection. It writes nothing, so it works on a read-only server.
-   *
-   * @throws as {@link acquire} does
-   */
+  /** Returns a string that is unique to the open transaction. It writes nothing, so it works on a read-only server. */
   identify(lock: TransactionLock): Promise<string>;
 }
 
 /** What a call does besides locking, at no further round trip. */
 export interface Extras {
-  /**
-   * Receives the result of {@link TransactionLockDialect.identify} after the first statement. If it resolves to
-   * `false`, the call ends there, without its lock.
-   */
+  /** Receives the transaction's identifier after the first statement. `false` ends the call there, without its lock. */
   readonly onIdentified?: ((transaction: string) => Promise<boolean>) | undefined;
   /**
-   * PostgreSQL: runs the last query of the call within a larger one, and returns its rows. That query starts after the
-   * grant. Its row, if it has one, is true in the column `held` if the call has succeeded.
+   * PostgreSQL: runs the call's last query within a larger one, which starts after the grant, and returns its rows. The
+   * column `held` is true if the call has succeeded.
    */
   readonly runLast?: (query: string) => Promise<readonly Row[]>;
 }
 
-/** The calls on one connection, which are numbered in their order of arrival. */
+/** The calls on one connection, numbered in arrival order. */
 interface CallQueue {
-  /** The number of calls so far. */
   count: number;
-  /** Resolves when the last call has settled. */
   settled: Promise<unknown>;
   /** The latest failure, and the number of the last call that shares it. */
   failure?: { readonly error: unknown; readonly upTo: number };
@@ -57,12 +44,12 @@ interface CallQueue {
 
 const queues = new WeakMap<object, CallQueue>();
 
-/** The tables that have passed {@link TransactionLock.checkTables}, by the `origin` of the session. */
+/** By the `origin` of the session. */
 const checked = new WeakMap<object, Set<string>>();
 
-/** The state of one `lockInTransaction()` call: its keys, its remaining wait, and the session for its statements. */
+/** The state of one `lockInTransaction()` call. */
 export class TransactionLock {
-  /** What errors name: the key, or the first and the last of a list. */
+  /** For errors: the key, or the first and the last of a list. */
   readonly key: string;
   readonly #start = systemClock.now();
   readonly #queue: CallQueue;
@@ -80,17 +67,16 @@ export class TransactionLock {
     this.#queue = queues.getOrInsertComputed(session.connection, () => ({ count: 0, settled: Promise.resolve() }));
   }
 
-  /** The time since the call began, in ms. */
+  /** In ms. */
   get waited(): number {
     return systemClock.now() - this.#start;
   }
 
-  /** The remaining wait in ms; 0 or less once it has expired. */
+  /** In ms; 0 or less once the wait has expired. */
   get remaining(): number {
     return this.settings.wait - this.waited;
   }
 
-  /** Whether a statement of the call has succeeded. */
   get hasReply(): boolean {
     return this.#callsAtFirstReply !== undefined;
   }
@@ -101,12 +87,11 @@ export class TransactionLock {
   }
 
   /**
-   * Runs `work` after the earlier calls on the connection. They would release each other's savepoints, and
-   * pg deprecates a query on a busy client.
+   * Runs `work` after the earlier calls on the connection. They would release each other's savepoints, and pg
+   * deprecates a query on a busy client.
    *
-   * A failure other than contention also fails the queued calls. The transaction has ended or is about to, and they
-   * would continue in that of the connection's next user. Calls that arrived after the first reply are spared, because
-   * they may come from that user.
+   * A failure other than contention also fails the queued calls, which would continue in the transaction of the
+   * connection's next user. Calls that arrived after the first reply are spared, because they may come from that user.
    */
   afterOthers<T>(work: () => Promise<T>): Promise<T> {
     const queue = this.#queue;
@@ -129,22 +114,15 @@ export class TransactionLock {
     return new LockContendedError({ key, waited: this.waited });
   }
 
-  /**
-   * Runs a statement that returns no rows.
-   *
-   * @param wait the time in ms for which it may wait for a lock
-   * @returns for an `UPDATE` on MySQL, the number of affected rows
-   */
+  /** On MySQL, returns the number of affected rows. `wait` is the time in ms for a lock. */
   async execute(text: string, wait = 0): Promise<unknown> {
     return await this.#bounded(this.session.execute(text), wait);
   }
 
-  /** Runs a query, and returns its rows. */
   async all(text: string): Promise<readonly Row[]> {
     return rowsOf(await this.#bounded(this.session.query(text), 0), this.settings.callSite);
   }
 
-  /** Runs a query that always has one row. */
   async one(text: string): Promise<Row> {
     const [row] = await this.all(text);
     if (row !== undefined) return row;
@@ -155,15 +133,11 @@ export class TransactionLock {
   }
 
   /**
-   * Rejects tables that cannot exclude callers: those with another engine than InnoDB, or with row-level security. It
-   * checks each table once for a pool, or for a connection or an adapter whose pool is unknown.
-   *
-   * It creates none. On MySQL, DDL would commit the caller's transaction. Elsewhere, the table would be invisible to
-   * others until the commit, and vanish with a rollback.
-   *
+   * Rejects tables that cannot exclude callers: those that are not InnoDB, or have row-level security. Each is checked
+   * once per pool. None is created: on MySQL, DDL would commit the transaction, and elsewhere the table would be
+   * invisible until the commit.
    * @param check rejects for such a table, and otherwise resolves to whether the table exists
    * @param database the selected database, which can differ between the connections of a pool
-   * @throws LockOptionsError naming the table and the fix
    */
   async checkTables(check: (name: string) => Promise<boolean>, database = ''): Promise<void> {
     const { settings, session } = this;
@@ -180,7 +154,6 @@ export class TransactionLock {
     }
   }
 
-  /** Rejects if there is no reply within `wait` plus `commandTimeout`. */
   async #bounded(reply: Promise<unknown>, wait: number): Promise<unknown> {
     const timeout = wait + this.settings.commandTimeout;
     const late = (): LockUnavailableError => {
@@ -197,7 +170,6 @@ export class TransactionLock {
   }
 }
 
-/** @throws LockOptionsError when a result is not an array of objects */
 export function rowsOf(rows: unknown, callSite: string): readonly Row[] {
   if (Array.isArray(rows) && rows.every((row) => isObject(row) && !Array.isArray(row))) return rows as Row[];
   throw optionError(

@@ -4,75 +4,44 @@ import { DEFAULT_TABLES, lockTables, schemaName, type LockTables } from '../sql-
 import type { TableUser } from '../sql-access/tables/table-errors.js';
 import { show } from '../utils/show.js';
 
-/**
- * The locking mechanism of `lockInTransaction()`.
- *
- * - `'advisory'`: a transaction-level advisory lock of PostgreSQL. It needs no table.
- * - `'row'`: a row of the lock table, which must exist: see the feature `'transaction'` of `postgresSchema()` and
- *   `mysqlSchema()`.
- */
 type TransactionLockMode = 'advisory' | 'row';
 
 /** The options of `lockInTransaction()`. */
 export interface TransactionLockOptions {
   /**
-   * The maximum time to wait for the lock. `0` makes one attempt, and `Infinity` waits without limit. The server
-   * measures it: in milliseconds on PostgreSQL and MariaDB, and rounded up to whole seconds on MySQL, where even `0`
-   * may take a second, and where each key of a list can take that long.
-   *
-   * Keep it shorter than any timeout of the transaction. On PostgreSQL, a shorter `statement_timeout` ends the wait
-   * earlier; on MariaDB, `max_statement_time` does not.
-   *
-   * A waiting call is a running statement. On PostgreSQL, it holds back `VACUUM`. On MySQL and MariaDB, it delays
-   * `SET GLOBAL read_only = ON` and `FLUSH TABLES WITH READ LOCK`, which block all writes meanwhile.
-   *
-   * Your session's settings are restored after the call. The exception is Kysely on MySQL: after a rollback during the
-   * call, the connection keeps `wait` as its `innodb_lock_wait_timeout`.
-   *
+   * How long to wait for the lock. `0` makes one attempt, and `Infinity` has no limit. MySQL rounds it up to whole
+   * seconds, at least one. Keep it shorter than any timeout of the transaction. On PostgreSQL, a shorter
+   * `statement_timeout` ends the wait earlier.
    * @default '5s'
    */
   readonly wait?: Duration;
   /**
-   * The locking mechanism. MySQL and MariaDB support only `'row'`.
-   *
-   * On PostgreSQL, both modes need `USAGE` on PL/pgSQL, which every role has by default.
-   * `'advisory'` also works in a read-only transaction on the primary. Each of its keys takes one of the server's
-   * `max_locks_per_transaction` × `max_connections` entries, and when they run out, statements fail with
-   * `out of shared memory`. Choose `'row'` to see the keys as rows.
-   *
+   * The locking mechanism. `'row'` needs the tables of the feature `'transaction'`. `'advisory'` needs PostgreSQL, and
+   * also works in a read-only transaction, but each key takes an entry of the server's limited lock table.
    * @default 'advisory' on PostgreSQL, otherwise 'row'
    */
   readonly mode?: TransactionLockMode;
   /**
-   * Whether to issue a fencing token. In either mode, this needs the objects that `postgresSchema()` or `mysqlSchema()`
-   * creates for the feature `'transaction'`. On PostgreSQL, the role needs `UPDATE` on the sequence.
-   *
-   * Only writes outside the database need a token, because the database rejects those of a transaction that has ended.
-   * Tokens follow the server's clock, so they also increase after a crash or a failover. On MySQL and MariaDB, issuing
-   * one changes `LAST_INSERT_ID()`.
-   *
+   * Whether to issue a fencing token, for writes outside the database. It needs the migration for the feature
+   * `'transaction'`. Tokens follow the server's clock, so they also increase after a failover. On MySQL and MariaDB,
+   * issuing one changes `LAST_INSERT_ID()`.
    * @default false
    */
   readonly fencing?: boolean;
   /**
    * Whether to skip the check of the snapshot. On MySQL and MariaDB, that is safe if the transaction takes all of its
-   * locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is safe if the transaction also
-   * updates each row that it reads under the lock, or if all that write those rows are `SERIALIZABLE`.
-   *
+   * locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is safe if it also updates each row
+   * that it reads under the lock, or if all writers of those rows are `SERIALIZABLE`.
    * @default false
    */
   readonly ignoreSnapshot?: boolean;
   /** The lock table for `mode: 'row'`. Fencing tokens come from `<table>_fence`. @default 'distributed_lock_tx' */
   readonly table?: string;
-  /**
-   * PostgreSQL: the schema of the tables. By default, the schema that the ORM was given, or else the
-   * transaction's `search_path` decides.
-   */
+  /** PostgreSQL: the schema of the tables. Default: that of the ORM, or else the `search_path`. */
   readonly schema?: string;
   /**
-   * The timeout for the server's reply, in addition to `wait`. After it, the call fails with `LockUnavailableError`
-   * while the statement may still be running on your connection: roll back, or discard the connection.
-   *
+   * How long the server may take, in addition to `wait`. After that, the call fails with `LockUnavailableError` while
+   * its statement may still be running: roll back, or discard the connection.
    * @default '5s'
    */
   readonly commandTimeout?: Duration;
@@ -93,7 +62,6 @@ export interface TransactionLockSettings extends Omit<Values<typeof RULES>, 'mod
   readonly tables: LockTables;
 }
 
-/** @throws LockOptionsError naming the invalid option */
 export function readTransactionOptions(
   options: TransactionLockOptions,
   { dialect, schema: librarySchema }: Pick<Executor, 'dialect' | 'schema'>,
