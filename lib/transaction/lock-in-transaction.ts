@@ -1,11 +1,18 @@
-import { isLockError, LockErrorCode, type LockError } from '../core/errors/index.js';
+import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import { canonicalKey, checkKeys } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
 import { transactionOf, type SqlClient, type TransactionExecutor } from '../sql-access/executor.js';
 import { saysTransactionEnded } from '../sql-access/library-errors.js';
 import { mysqlTransactionLock } from './mysql-transaction-lock.js';
 import { postgresTransactionLock } from './postgres-transaction-lock.js';
-import { ended, explainFullLockTable, explainTableError, interrupted, unavailable } from './transaction-errors.js';
+import {
+  ended,
+  explainAborted,
+  explainFullLockTable,
+  explainTableError,
+  interrupted,
+  unavailable,
+} from './transaction-errors.js';
 import { TransactionLock, type Extras, type TransactionLockDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
@@ -93,7 +100,10 @@ function runQueued<T>(lock: TransactionLock, work: (dialect: TransactionLockDial
     try {
       return await work(dialect);
     } catch (error) {
-      if (isForCaller(error)) throw error;
+      const aborted = explainAborted(error, key);
+      if (aborted) throw aborted;
+      // A reply that was not understood is reported as an outage below.
+      if (isLockError(error) && error.code !== LockErrorCode.Store) throw error;
       // A transaction that ends during the call, for example at Prisma's timeout, is not a mistake of the caller.
       if (saysTransactionEnded(error)) throw lock.hasReply ? interrupted(key, error) : ended(settings.callSite, error);
       throw (
@@ -120,9 +130,4 @@ async function acquire(lock: TransactionLock, dialect: TransactionLockDialect): 
   } finally {
     running.delete(number);
   }
-}
-
-/** Whether an error needs no conversion. A reply that was not understood must still become an outage. */
-function isForCaller(error: unknown): error is LockError {
-  return isLockError(error) && error.code !== LockErrorCode.Store;
 }

@@ -15,7 +15,7 @@ const FINGERPRINT_SUFFIX = /\.([\da-f]{64})$/;
 
 const logger = escapingLogger('onceInTransaction');
 
-export interface OnceCall<T> extends ResultCodec<T> {
+interface OnceCall<T> extends ResultCodec<T> {
   readonly key: string;
   /** The digest, or `''` for a call without a fingerprint. */
   readonly fingerprint: string;

@@ -11,8 +11,7 @@ import { readText } from '../sql-access/results.js';
 import type { Row } from '../sql-access/tables/declaration.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import { watchedPools } from './mysql-transaction-lock.js';
-import { ABORTED_TRANSACTION } from './postgres-transaction-lock.js';
-import { ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
+import { ABORTED_TRANSACTION, ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
 import { rowsOf, type Extras } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 

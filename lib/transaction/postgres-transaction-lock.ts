@@ -17,7 +17,6 @@ const SERIALIZATION_FAILURE = '40001';
 const DEADLOCK = '40P01';
 const NOT_AVAILABLE = '55P03';
 const CANCELED = '57014';
-export const ABORTED_TRANSACTION = '25P02';
 const INSUFFICIENT_PRIVILEGE = '42501';
 const UNDEFINED_OBJECT = '42704';
 
@@ -48,54 +47,36 @@ export const postgresTransactionLock: TransactionLockDialect = {
   permanent: ['25006'],
 
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
-    try {
-      await lock.checkTables((table) => checkTable(lock, table));
-      const [setting, request] = [`nestjs_distributed_lock.${name}`, (lastRequest += 1)];
-      const { onIdentified, runLast } = lock.extras;
-      const wait = Math.max(0, Math.ceil(lock.remaining));
-      const { isHeld, id } = await attempt(lock, setting, request, wait);
-      if (onIdentified && !(await onIdentified(readText(id, 'id')))) return undefined;
-      if (isHeld && !runLast && lock.session.isStillOpen?.()) return undefined;
-      if (!isHeld) {
-        await lock.execute(block(lock.settings, setting), wait).catch((error: unknown) => {
-          throw explainLanguage(error, lock) ?? error;
-        });
-      }
-      // By number, because the application's rollback to a savepoint can restore the outcome of an earlier call.
-      const query = `SELECT ${isHeld || `code = '${SUCCESS}'`} AS held, code, message, token, taken
+    await lock.checkTables((table) => checkTable(lock, table));
+    const [setting, request] = [`nestjs_distributed_lock.${name}`, (lastRequest += 1)];
+    const { onIdentified, runLast } = lock.extras;
+    const wait = Math.max(0, Math.ceil(lock.remaining));
+    const { isHeld, id } = await attempt(lock, setting, request, wait);
+    if (onIdentified && !(await onIdentified(readText(id, 'id')))) return undefined;
+    if (isHeld && !runLast && lock.session.isStillOpen?.()) return undefined;
+    if (!isHeld) {
+      await lock.execute(block(lock.settings, setting), wait).catch((error: unknown) => {
+        throw explainLanguage(error, lock) ?? error;
+      });
+    }
+    // By number, because the application's rollback to a savepoint can restore the outcome of an earlier call.
+    const query = `SELECT ${isHeld || `code = '${SUCCESS}'`} AS held, code, message, token, taken
         FROM jsonb_to_record(${jsonIn(setting)})
         AS outcome (request bigint, code text, message text, token text, taken text)
         WHERE request = ${request} AND ${isHeld || 'code IS NOT NULL'}`;
-      const [outcome] = await (runLast?.(query) ?? lock.all(query));
-      if (outcome === undefined) throw notInTransaction(lock.settings.callSite, lock.key, 'postgres', undefined);
-      const code = isHeld ? SUCCESS : readText(outcome['code'], 'code');
-      if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
-      const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
-      throw (await explainCaught(cause, lock, lock.keys[readNumber(outcome['taken'], 'taken')])) ?? cause;
-    } catch (error) {
-      throw explainAborted(error, lock) ?? error;
-    }
+    const [outcome] = await (runLast?.(query) ?? lock.all(query));
+    if (outcome === undefined) throw notInTransaction(lock.settings.callSite, lock.key, 'postgres', undefined);
+    const code = isHeld ? SUCCESS : readText(outcome['code'], 'code');
+    if (code === SUCCESS) return lock.settings.fencing ? readBigint(outcome['token'], 'token') : undefined;
+    const cause = Object.assign(new Error(readText(outcome['message'], 'message')), { code });
+    throw (await explainCaught(cause, lock, lock.keys[readNumber(outcome['taken'], 'taken')])) ?? cause;
   },
 
   async identify(lock: TransactionLock): Promise<string> {
-    try {
-      const { id } = await lock.one(`SELECT ${IDENTITY} AS id`);
-      return readText(id, 'id');
-    } catch (error) {
-      throw explainAborted(error, lock) ?? error;
-    }
+    const { id } = await lock.one(`SELECT ${IDENTITY} AS id`);
+    return readText(id, 'id');
   },
 };
-
-function explainAborted(error: unknown, { key }: TransactionLock): LockError | undefined {
-  if (serverError(error).state !== ABORTED_TRANSACTION) return undefined;
-  return new LockTransactionError(
-    `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
-    'aborted',
-    'aborted',
-    { key, cause: error },
-  );
-}
 
 function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
   return findObject(postgresDdl, async (text) => [await lock.one(text)], lock.settings, { kind: 'TABLE', name });

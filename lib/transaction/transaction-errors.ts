@@ -118,6 +118,18 @@ export function unavailable(cause: unknown, key: string, permanent: readonly unk
   });
 }
 
+export const ABORTED_TRANSACTION = '25P02';
+
+export function explainAborted(error: unknown, key: string): LockTransactionError | undefined {
+  if (serverError(error).state !== ABORTED_TRANSACTION) return undefined;
+  return new LockTransactionError(
+    `"${key}" was not locked: an earlier statement of the transaction has failed, and only a rollback is possible now.`,
+    'aborted',
+    'aborted',
+    { key, cause: error },
+  );
+}
+
 /** PostgreSQL's SQLSTATE for a full lock table, and for any other lack of memory. */
 const OUT_OF_MEMORY = '53200';
 
