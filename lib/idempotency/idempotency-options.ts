@@ -90,8 +90,11 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
 export interface IdempotencyEncryption {
   /** The keys by ID: 32 bytes each, as a Buffer or a base64 string. Keep a key until its records have expired. */
   readonly keys: Readonly<Record<string, Buffer | string>>;
-  /** The ID of the key that encrypts new records. Change it only once every instance has the new key. */
-  readonly current: string;
+  /**
+   * The ID of the key that encrypts new records. Change it only once every instance has the new key. `null`, which
+   * needs `allowUnencrypted`, encrypts nothing yet.
+   */
+  readonly current: string | null;
   /**
    * Whether to replay records that were stored before encryption was enabled, instead of failing with 410. Remove it
    * once they have expired, because anyone who can write to the store can forge such a record.
@@ -267,7 +270,8 @@ const MODULE_RULES = {
   encryption: rules.optional(
     nested('{ keys, current }', {
       keys: rules.must<IdempotencyEncryption['keys']>('an object that maps IDs to keys', () => undefined),
-      current: rules.text('the id of a key', /./),
+      current: (value: unknown, name: string, callSite: string) =>
+        value === null ? null : rules.text('the id of a key', /./)(value, name, callSite),
       allowUnencrypted: rules.withDefault(false, rules.bool),
     }),
   ),

@@ -37,7 +37,10 @@ export class RecordCodec {
       return [id, bytes];
     });
     this.#keys = new Map(keys);
-    if (encryption && !this.#keys.has(encryption.current)) {
+    if (encryption?.current === null) {
+      if (!encryption.allowUnencrypted)
+        throw optionError(callSite, 'current is null, so records are not encrypted. Set allowUnencrypted too');
+    } else if (encryption && !this.#keys.has(encryption.current)) {
       throw optionError(callSite, `current is "${encryption.current}", but there is no such key`);
     }
   }
@@ -45,8 +48,8 @@ export class RecordCodec {
   /** Binds encrypted content to the record's `key`, so that it cannot be copied to another record. */
   seal(outcome: StoredOutcome, key: string): SealedOutcome {
     const bytes = serialize(outcome);
-    if (!this.encryption) return sealedOf(PLAIN, bytes);
-    const { current } = this.encryption;
+    const current = this.encryption?.current;
+    if (!current) return sealedOf(PLAIN, bytes);
     const iv = randomBytes(12);
     const cipher = createCipheriv(ALGORITHM, this.#keyOf(current), iv).setAAD(Buffer.from(key));
     const sealed = Buffer.concat([cipher.update(bytes), cipher.final()]);

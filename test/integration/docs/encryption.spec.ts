@@ -29,7 +29,7 @@ function stepsOf(heading: string): IdempotencyEncryption[] {
   );
 }
 
-const [allowingUnencrypted, encrypted] = stepsOf('Turning it on');
+const [keyAdded, allowingUnencrypted, encrypted] = stepsOf('Turning it on');
 const [newKeyAdded, newKeyUsed, oldKeyRemoved] = stepsOf('Rotating a key');
 
 const cleanUps = useCleanUps();
@@ -101,10 +101,10 @@ async function waitForRetain(app: INestApplication): Promise<void> {
 }
 
 describe('turning encryption on', () => {
-  it('replays the existing records, and the second step can be rolled back', async () => {
-    await serve(await start());
-    let app = await start(allowingUnencrypted);
-    await serve(app);
+  it('replays every record during each deploy and each rollback', async () => {
+    let app = await start();
+    for (const step of [keyAdded, undefined, keyAdded, allowingUnencrypted, keyAdded, allowingUnencrypted])
+      app = await deploy(app, step);
     await waitForRetain(app);
     app = await deploy(app, encrypted);
     await deploy(app, allowingUnencrypted);
@@ -129,7 +129,7 @@ describe('rotating a key', () => {
 });
 
 it.each([
-  ['encryption is turned on in a rolling deploy, or rolled back', allowingUnencrypted, undefined],
+  ['the first key is used before every instance has it, or a rollback removes it', allowingUnencrypted, undefined],
   ['allowUnencrypted is removed too early', undefined, encrypted],
   ['a key is used before every instance has it, or a rollback removes it', newKeyUsed, encrypted],
   ['the old key is removed too early', newKeyAdded, oldKeyRemoved],
@@ -138,4 +138,8 @@ it.each([
   const order = await refundNewOrder(writer);
   await refund(reader, order).expect(410);
   await serve(writer);
+});
+
+it('refuses to start with no current key, unless unencrypted records are allowed', async () => {
+  await expect(start({ ...keyAdded!, allowUnencrypted: false })).rejects.toThrow('Set allowUnencrypted too');
 });
