@@ -1,6 +1,5 @@
 type Listener = () => void;
 
-/** Starts a watch on the server, and resolves to the function that stops it. */
 type StartWatch = (key: string, entry: string, notify: Listener, seen?: bigint) => Promise<() => void>;
 
 interface Watch {
@@ -10,18 +9,14 @@ interface Watch {
   hasFired: boolean;
 }
 
-/** The watches of one session. Waiters that are blocked by the same entry share one watch on the server. */
+/** The watches of one session. Waiters behind the same entry share one server watch. */
 export class EntryWatches {
   readonly #byId = new Map<string, Watch>();
   readonly #byListener = new Map<Listener, Set<Watch>>();
 
   constructor(private readonly start: StartWatch) {}
 
-  /**
-   * Replaces the entries that `listener` watches. Watches that it has already are kept.
-   *
-   * @param seen the server's revision at which the entries existed
-   */
+  /** Replaces the entries that `listener` watches. `seen` is a revision at which they existed. */
   async set(listener: Listener, key: string, entries: readonly string[], seen: bigint | undefined): Promise<void> {
     const watches = new Set(entries.map((entry) => this.#watchOf(key, entry, seen)));
     for (const watch of watches) {

@@ -3,21 +3,18 @@ import type { Entry } from './queue-entry.js';
 
 /** A session of a coordination service. The server removes its entries when it is not kept alive. */
 export class LiveSession {
-  /** The session's holds, by owner. */
   readonly holds = new Map<string, EntryHold>();
   readonly #endListeners = new Set<(holds: readonly EntryHold[]) => void>();
   ended = false;
-  /** The error of the last keep-alive, until one succeeds. */
   renewalError: unknown;
   #validUntil = -Infinity;
   #expiry: Timer | undefined;
 
-  /** @param expiryError creates the error with which the session ends when it expires */
   constructor(private readonly expiryError: () => Error) {}
 
   /**
-   * The time until which the server certainly keeps the session, on the monotonic clock. It counts from when the last
-   * confirmed request was *sent*.
+   * Until when the server certainly keeps the session, on the monotonic clock. It counts from when the last confirmed
+   * request was *sent*.
    */
   get validUntil(): number {
     return this.ended ? -Infinity : this.#validUntil;
@@ -45,10 +42,7 @@ export class LiveSession {
     this.#endListeners.clear();
   }
 
-  /**
-   * Calls `listener` with the session's holds when it ends, or immediately if it has ended. Returns a function that
-   * removes the listener.
-   */
+  /** Calls `listener` with the session's holds when it ends, or at once if it has ended. */
   onEnd(listener: (holds: readonly EntryHold[]) => void): () => void {
     if (this.ended) listener([]);
     else this.#endListeners.add(listener);
@@ -96,7 +90,6 @@ export class EntryHold implements StoreHold {
     return this.session.renewalError;
   }
 
-  /** Reports the lock as lost, because its entry or its session is gone. */
   lose(cause: unknown): void {
     if (this.#lost) return;
     this.#lost = true;

@@ -1,29 +1,26 @@
 import type { HolderInfo } from '../../core/contract/index.js';
 import { parseJson } from '../../utils/parse-json.js';
 
-/** An entry's value has only the start of a long key. It is read by operators and by listings. */
+/** An entry's value has only the start of a long key, for operators and listings. */
 export const MAX_STORED_KEY_LENGTH = 1_000;
 
-/** An entry in a key's queue. */
 export interface Entry {
-  /** The entry's name on the server, unique among the existing entries. */
   readonly id: string;
-  /** The server revision that created the entry. It is greater than that of every earlier entry. */
+  /** The revision that created the entry, which is greater than that of every earlier entry. */
   readonly fence: bigint;
 }
 
-/** The local state of the entry that one owner in this process has, or may have. */
+/** The local state of the entry that one owner has, or may have. */
 export class EntryState {
-  /** Whether the entry is being removed. It is then not reused, and its deletion is not a lost lock. */
+  /** Whether the entry is being removed. It is then not reused, and its deletion is no lost lock. */
   leaving = false;
   #removals = 0;
 
-  /** Whether the last removal has failed and must be retried. */
   get removalPending(): boolean {
     return this.leaving && this.#removals === 0;
   }
 
-  /** Runs a removal. Removals may overlap, because an earlier one may miss an entry that was requested after it. */
+  /** Removals may overlap, because an earlier one may miss an entry that was requested after it. */
   async remove(removal: () => Promise<boolean>): Promise<boolean> {
     this.leaving = true;
     this.#removals += 1;
@@ -35,7 +32,6 @@ export class EntryState {
   }
 }
 
-/** Parses the JSON value of an entry. Missing or malformed fields are `undefined`. */
 export function parseEntryValue(value: Buffer | undefined): {
   readonly owner?: string | undefined;
   readonly label?: string | undefined;
@@ -45,12 +41,10 @@ export function parseEntryValue(value: Buffer | undefined): {
   return { owner: text(owner), label: text(label), key: text(key) };
 }
 
-/** Returns the fields of an entry's value, or none if it is not JSON. */
 export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unknown>> {
   return Object(parseJson(String(value))) as Record<string, unknown>;
 }
 
-/** Returns the holder information that waiters are given about an entry. */
 export function holderIn(value: Buffer | undefined): HolderInfo | undefined {
   const { label } = parseEntryValue(value);
   return label === undefined ? undefined : { label };

@@ -24,7 +24,7 @@ import type { Entry } from './queue-entry.js';
 
 const GUARANTEES: StoreGuarantees = Object.freeze({
   ownership: true,
-  // The token is assigned when an entry joins its queue, so a later grant of another key may have a smaller token.
+  // An entry gets its token when it joins its queue, so a later grant of another key may have a smaller one.
   fencing: 'per-key',
   survivesFailover: true,
   fifo: true,
@@ -36,7 +36,7 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
 /** With a round trip of 20 ms, this allows 3,200 acquisitions a second. */
 const MAX_ENTERING = 64;
 
-/** The part of a lock that `guardTxn()` reads. The lock that a callback receives satisfies it. */
+/** The part of a lock that `guardTxn()` reads. */
 export interface GuardedLock {
   readonly keys: readonly string[];
   readonly fencingToken: bigint;
@@ -46,11 +46,9 @@ export interface GuardedLock {
 /** A store whose server can itself reject the writes of a stale holder. */
 export interface GuardingLockStore<Clause> extends LockStore {
   /**
-   * Returns the conditions that make a transaction on the store's server succeed only while the lock is held. A client
-   * that has lost the lock then changes nothing, even if it has not noticed the loss.
+   * Returns one condition for each key of the lock. With them, a transaction on the store's server succeeds only while
+   * the lock is held, even if the holder has not noticed its loss.
    *
-   * @param lock a lock of this store, as the callback receives it
-   * @returns one clause for each of the lock's keys
    * @throws LockLostError if the lock is known to be lost
    * @throws LockOptionsError if `lock` is not a lock of this store
    */
@@ -58,7 +56,6 @@ export interface GuardingLockStore<Clause> extends LockStore {
 }
 
 interface QueueSettings {
-  /** In ms. It limits how long a lost event can delay a waiter. */
   readonly pollInterval: number;
   readonly allowDataLoss: boolean;
 }
@@ -76,7 +73,6 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   readonly notifiesHolders = true;
   onWarning?: ((warning: string) => void) | undefined;
 
-  /** The sessions that have not ended. */
   readonly #sessions = new Set<S>();
   readonly #watches = new WeakMap<S, EntryWatches>();
   readonly #wakeSignals = new Set<WakeSignal>();
@@ -87,7 +83,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   constructor(
     private readonly dialect: QueueDialect<S, C>,
     private readonly settings: QueueSettings,
-    /** The live sessions of this store and of its duplicates: `guardTxn()` accepts the locks of all of them. */
+    /** The live sessions of this store and its duplicates, whose locks `guardTxn()` accepts. */
     private readonly guardedSessions = new Set<S>(),
   ) {
     this.name = dialect.name;
@@ -169,7 +165,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
         }
         position = await this.#wait(request, session, entry, position);
       }
-      // If the entry or the session is gone, the loop starts over at the end of the queue.
+      // If the entry or the session is gone, the loop joins the queue again.
       if (position.kind === 'first' && session.alive) {
         const hold: EntryHold = new EntryHold(key, owner, entry, session, () => this.#release(hold));
         return { acquired: true, hold };
@@ -242,10 +238,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return existed;
   }
 
-  /**
-   * Returns the clause for one key. The lock is not lost, so if this store has no hold for it, it belongs to another
-   * store.
-   */
+  /** The lock is not lost, so a lock without a hold here belongs to another store. */
   #clauseOf(key: string, lock: GuardedLock): C {
     const holds = [...this.guardedSessions].flatMap((session) => [...session.holds.values()]);
     // Reading `fencingToken` throws for a lock with several keys.
@@ -256,7 +249,7 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
       throw new LockOptionsError(`guardTxn(): the lock on "${key}" belongs to another store, or locking is disabled.`);
     }
     const live = own.filter(({ validUntil }) => performance.now() < validUntil);
-    // If an earlier hold has not been released yet, use the newest one.
+    // An earlier hold may not have been released yet.
     const [latest] = live.sort((a, b) => (a.fence < b.fence ? 1 : -1));
     if (latest === undefined) throw new LockLostError(key, 'its store no longer has it');
     return this.dialect.clauseOf(key, latest.entry);
@@ -272,7 +265,6 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
   }
 }
 
-/** Creates a queue store that can be duplicated for further applications. */
 export function queueStore<S extends LiveSession, C>(
   createDialect: () => QueueDialect<S, C>,
   settings: QueueSettings,

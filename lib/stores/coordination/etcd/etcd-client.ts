@@ -8,7 +8,7 @@ import { EtcdRpc, internalsProblem } from './etcd3-internals.js';
 
 type Etcd3Class = new (options: object) => EtcdClient;
 
-/** A pass-through policy that disables the fault handling of etcd3. The store chooses members and retries by itself. */
+/** Disables the fault handling of etcd3, because the store chooses members and retries by itself. */
 const ONCE = { execute: async <T>(work: () => T | Promise<T>): Promise<T> => work() };
 
 /** The argument of gRPC's `callInvocationTransformer`. */
@@ -16,12 +16,10 @@ interface Invocation {
   readonly call: EtcdCall;
   readonly callOptions: EtcdCallOptions;
   readonly metadata: { set(name: string, value: string): void };
-  /** Absent for a stream. */
   readonly callback?: ((error: Error | null, reply?: unknown) => void) | undefined;
 }
 type Transform = (invocation: Invocation) => Invocation;
 
-/** Sends a request to a member. */
 export type Send<T> = (rpc: EtcdRpc, options: EtcdCallOptions) => Promise<T>;
 
 interface Member {
@@ -29,7 +27,7 @@ interface Member {
   readonly login: EtcdLogin | undefined;
 }
 
-/** The time without a call after which a connection is closed. NAT gateways forget one after as little as 4 minutes. */
+/** NAT gateways forget an idle connection after as little as 4 minutes. */
 const IDLE_TIMEOUT_MS = 30_000;
 
 const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
@@ -42,11 +40,9 @@ const installed = optionalPackage('etcd3', 'Etcd3', async (rethrow) => {
 
 let stores = 0;
 
-/** The etcd endpoints. All requests use the current one, and move to the next when it fails. */
+/** Sends all requests to one member, and moves to the next when it fails. */
 export class EtcdEndpoints {
-  /** Called when the current endpoint changes. */
   onMove: (() => void) | undefined;
-  /** The hosts, for messages. */
   readonly address: string;
   readonly #members = new Map<string, Member>();
   #index: number;
@@ -55,7 +51,7 @@ export class EtcdEndpoints {
     readonly hosts: readonly string[],
     private readonly make: (host: string) => EtcdClient,
     private readonly auth: EtcdAuth | undefined,
-    /** Whether the client is the user's. Such a client picks the member, retries by itself, and is never closed. */
+    /** Whether the client is the user's, which picks the member and retries by itself. */
     readonly given = false,
   ) {
     this.address = hosts.join(', ');
@@ -75,25 +71,21 @@ export class EtcdEndpoints {
     return this.hosts[this.#index] as string;
   }
 
-  /** Makes one attempt to send a request to `host`, after logging in if that is necessary. */
   send<T>(host: string, send: Send<T>, options: EtcdCallOptions = {}): Promise<T> {
     const { rpc, login } = this.#memberAt(host);
     return login ? login.use((token) => send(rpc, { ...options, token })) : send(rpc, options);
   }
 
-  /** Forgets a token that `host` has refused on an open stream. */
   discardToken(host: string, token: string | undefined): void {
     this.#members.get(host)?.login?.discard(token);
   }
 
-  /** Moves on to the next endpoint if `host` is still the current one. */
   failed(host: string): void {
     if (host !== this.current || this.hosts.length < 2) return;
     this.#index = (this.#index + 1) % this.hosts.length;
     this.onMove?.();
   }
 
-  /** Closes the store's own clients. */
   close(): void {
     for (const { rpc, login } of this.#members.values()) {
       login?.close();
@@ -110,7 +102,7 @@ export class EtcdEndpoints {
   }
 }
 
-/** Returns a factory of single-member clients. One client for all members would pick a random member for each call. */
+/** Returns a factory of single-member clients, because etcd3 would pick a random member for each call. */
 export async function ownClients(
   { credentials, options }: Pick<EtcdSettings, 'credentials' | 'options'>,
   library: OptionalPackage = installed,
@@ -123,8 +115,8 @@ export async function ownClients(
   stores += 1;
   const given = options['grpcOptions'] as { readonly callInvocationTransformer?: Transform } | undefined;
   const grpcOptions = {
-    // Detects a connection whose packets are dropped, even during a login, which the store's timeouts do not cancel.
-    // The sum is within the 20 s that remain of a default lease. etcd rejects pings that are less than 5 s apart.
+    // Detects dropped packets, even during a login, which no timeout of the store cancels. The sum is within the 20 s
+    // that remain of a default lease. etcd rejects pings less than 5 s apart.
     'grpc.keepalive_time_ms': 6_000,
     // This timer fires before a waiting reply is read, so it must outlast two turns of a busy event loop.
     'grpc.keepalive_timeout_ms': 9_000,
@@ -142,8 +134,7 @@ export async function ownClients(
       const authorized = withToken(invocation);
       return given?.callInvocationTransformer?.(authorized) ?? authorized;
     },
-    // gRPC shares a connection between clients with equal options. A unique value keeps one store from closing
-    // another's.
+    // gRPC shares a connection between clients with equal options, so one store could close another's.
     'grpc.secondary_user_agent': `nestjs-distributed-lock/${stores}`,
   };
   const create = (host: string): EtcdClient => {
@@ -168,13 +159,12 @@ export async function ownClients(
   };
 }
 
-/** Adds the auth token of the call's options to its metadata. */
 function withToken(invocation: Invocation): Invocation {
   const { callOptions, metadata, callback } = invocation;
   if (callOptions.token === undefined) return invocation;
   metadata.set('token', callOptions.token);
   if (callback === undefined) return invocation;
-  // If etcd3 recognized the refusal, it would repeat the call without end, and with the same token.
+  // If etcd3 recognized the refusal, it would retry forever with the same token.
   return {
     ...invocation,
     callback: (error, reply) => callback(isStaleLogin(error) ? new StaleLoginError() : error, reply),

@@ -18,19 +18,13 @@ import { EtcdSessions, type EtcdSession } from './etcd-sessions.js';
 import { EtcdWatches } from './etcd-watches.js';
 
 const PROBE_TTL_SECONDS = 5;
-/** The patch release of each affected minor version that stops a former leader from revoking live leases. */
+/** The patch releases that stop a former leader from revoking live leases. */
 const LEASE_FIX_PATCHES: Partial<Record<string, number>> = { '3.4': 31, '3.5': 13 };
 const UPGRADE = 'Upgrade every member to 3.5.13 or later, or to 3.4.31 or a later 3.4 release';
 
 /**
  * The arguments for `if()` or `and()` of an etcd3 client without a namespace. The transaction succeeds only while the
  * lock's entry exists.
- *
- * @example
- * ```ts
- * const [clause] = store.guardTxn(lock);
- * const { succeeded } = await client.if(...clause).then(client.put('balance').value('90')).commit();
- * ```
  */
 export type EtcdClause = readonly [name: string, column: 'Create', comparator: '==', revision: string];
 
@@ -48,7 +42,6 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
   readonly #sessions: EtcdSessions;
   readonly #entries: EtcdEntries;
   readonly #holders: EtcdHolders;
-  /** Set in open(), after the client library has been loaded. */
   #newClient!: (host: string) => EtcdClient;
 
   constructor(private readonly settings: EtcdSettings) {
@@ -139,9 +132,8 @@ export class EtcdDialect implements QueueDialect<EtcdSession, EtcdClause> {
 }
 
 /**
- * Sends each kind of request once, so that a wrong password or a missing permission fails at start-up.
- * @param timeout the total timeout, in ms
- * @returns the risks of the server
+ * Sends each kind of request once, so that a wrong password or a missing permission fails the start-up. Returns the
+ * server's risks.
  */
 async function probe(
   requests: EtcdRequests,

@@ -1,4 +1,4 @@
-// The types of etcd3 and gRPC. etcd3 is an optional peer, so they cannot be imported.
+// The types of etcd3 and gRPC, which cannot be imported from an optional peer.
 
 /** An `Etcd3` client of etcd3 1.1. */
 export interface EtcdClient {
@@ -6,7 +6,6 @@ export interface EtcdClient {
   close(): void;
 }
 
-/** A bidirectional gRPC stream. */
 export interface EtcdStream<Reply> {
   write(request: object): unknown;
   end(): unknown;
@@ -16,17 +15,14 @@ export interface EtcdStream<Reply> {
   on(event: 'end', listener: () => void): unknown;
 }
 
-/** A gRPC call in flight. */
 export interface EtcdCall {
   cancel(): void;
 }
 
-/** The options of a gRPC call. */
 export interface EtcdCallOptions {
-  /** The deadline, in ms since the Unix epoch. */
+  /** In ms since the epoch. */
   readonly deadline?: number;
-  /** Receives the call when it starts, so that it can be cancelled. Only the store's own clients call it. */
+  /** Receives the call, for cancellation. Only the store's own clients support this and `token`. */
   readonly started?: (call: EtcdCall) => void;
-  /** The auth token. Only the store's own clients send it. */
   readonly token?: string;
 }

@@ -23,7 +23,6 @@ import {
 import { mayHaveBeenApplied, type EtcdRequests, type TimedReply } from './etcd-requests.js';
 import { SESSION_END_NOTICE_MS, type EtcdEntryState, type EtcdSession, type EtcdSessions } from './etcd-sessions.js';
 
-// Limits the retries when the queue changes between two requests.
 const MAX_ATTEMPTS = 20;
 
 const FIRST: QueuePosition = { kind: 'first' };
@@ -40,11 +39,10 @@ export class EtcdEntries {
     // A shared request must join the queue to learn whether it holds the key.
     if (request.mode.limit > 1 && !request.wait) request = { ...request, wait: true };
     const known = this.sessions.stateOf(request.owner);
-    // An entry that belongs to another session, or is being removed, cannot be reused.
     if (known && (known.session !== session || known.leaving)) await this.#remove(known);
     const state = session.add(request.owner, request.key, this.names);
-    // Most keys are free, so the first attempt requires an empty queue. If it fails, a waiter retries by appending its
-    // entry, and a caller that does not wait finds the holder in the same reply.
+    // Most keys are free, so the first attempt requires an empty queue. If it fails, a waiter appends its entry, and
+    // any other caller finds the holder in the reply.
     let alone = true;
     for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
       request.signal.throwIfAborted();
@@ -64,7 +62,7 @@ export class EtcdEntries {
     const range = this.names.queue(request.key);
     const { limit } = request.mode;
     const sessions = state.aheadLeases.map((lease) => get(this.names.session(lease)));
-    // `limit` entries ahead are enough to block this one, so earlier entries need not be read.
+    // `limit` entries suffice to block this one, so earlier ones are not read.
     const before = lastBefore(range, fence, limit);
     const { reply } = await this.requests.txn({ success: [get(state.name), first(range), before, ...sessions] });
     const own = found(reply, 0);
@@ -74,8 +72,7 @@ export class EtcdEntries {
     const blockers = blockersOf(ahead.reverse(), limit);
     if (blockers.length === 0) {
       if (sessions.every((_, index) => found(reply, 3 + index) !== undefined)) return FIRST;
-      // The previous entry vanished with its session instead of being released. Give its holder time to notice the
-      // loss.
+      // The previous entry vanished with its session. Give its holder time to notice the loss.
       await sleep(systemClock, SESSION_END_NOTICE_MS);
       return this.poll(request, entry);
     }
@@ -88,38 +85,33 @@ export class EtcdEntries {
     };
   }
 
-  /**
-   * Removes the owner's entry, including one that is still being created.
-   * @returns whether there was an entry. Rejects if the outcome is unknown.
-   */
   leave(owner: string): Promise<boolean> {
     const state = this.sessions.stateOf(owner);
-    // No state: the owner never sent a request, or etcd has ended its session.
     return state ? this.#remove(state) : Promise.resolve(false);
   }
 
-  /** Reconciles a session with etcd: reports holds whose entry was deleted as lost, and removes orphaned entries. */
+  /** Reports the holds whose entry was deleted as lost, and removes orphaned entries. */
   async check(session: EtcdSession): Promise<void> {
     const held = [...session.holds.values()];
     const { reply } = await this.requests.request((rpc, options) =>
       rpc.leaseTimeToLive({ ID: session.lease, keys: true }, options),
     );
     const existing = new Set(reply.keys.map(String));
-    // The lease's key list may be slightly stale, so it only selects the entries to read again.
+    // The lease's key list may be stale, so it only selects the entries to read again.
     const suspects = held.filter(({ owner }) => {
       const state = session.states.get(owner);
-      // If the hold's entry was deleted, a delayed enter request may have created another with the same name.
+      // A delayed enter request may have recreated a deleted entry under the same name.
       return state?.leaving === false && (state.maybeApplied || !existing.has(state.name));
     });
     const entries = await this.requests.each(suspects.map(({ entry }) => get(entry.id)));
     for (const [index, hold] of suspects.entries()) {
-      // The lock may have been released while the request was in flight.
+      // The lock may have been released during the request.
       const isHeld = session.holds.get(hold.owner) === hold && session.states.get(hold.owner)?.leaving === false;
       if (!isHeld || entries[index]?.create_revision === String(hold.fence)) continue;
       hold.lose(new Error('its entry was deleted from etcd by another client'));
     }
     for (const state of session.states.values()) {
-      // Retry failed removals here, because their callers may have given up.
+      // The caller of a failed removal may have given up.
       if (state.removalPending) await this.#remove(state).catch(() => undefined);
     }
     existing.delete(session.marker);
@@ -133,7 +125,7 @@ export class EtcdEntries {
   async #remove(state: EtcdEntryState): Promise<boolean> {
     const { session, entry } = state;
     if (entry === undefined && !state.maybeApplied && state.openEntries === 0) {
-      // No entry was created. Skip the delete, which an etcd that is out of space would refuse too.
+      // No entry exists, and an etcd that is out of space would refuse the delete too.
       session.remove(state);
       return false;
     }
@@ -153,8 +145,8 @@ export class EtcdEntries {
   }
 
   /**
-   * Removes an entry and ends the epoch of its enter requests, so that etcd refuses one that is still in flight. An
-   * epoch that has already ended is left alone: each change also makes all live requests start over.
+   * Removes an entry and ends its epoch, so that etcd refuses an enter request that is still in flight. An epoch that
+   * has ended is left alone, because each change makes all live requests start over.
    */
   async #removeWithPending({
     session,
@@ -163,7 +155,7 @@ export class EtcdEntries {
     epoch,
   }: EtcdEntryState): Promise<Omit<TimedReply<boolean>, 'start'>> {
     const { marker, lease } = session;
-    // Deletes whatever has the name, in case a delayed request has recreated the entry after an external deletion.
+    // Deletes by name, because a delayed request may have recreated the entry.
     const removal = [get(name), get(marker), remove(name)];
     const { reply, repeated } = await this.requests.txn({
       compare: [modified(marker, epoch)],
@@ -172,7 +164,6 @@ export class EtcdEntries {
     });
     const [removed, stored] = [found(reply, 0), found(reply, 1)];
     if (stored === undefined) {
-      // The session's entries were deleted with its lease.
       session.endByEtcd();
       return { reply: false, repeated: false };
     }
@@ -181,8 +172,8 @@ export class EtcdEntries {
   }
 
   /**
-   * Sends one enter request. It is idempotent: the owner gets at most one entry, and none once the epoch has changed.
-   * @param alone whether to enter only if the queue is empty
+   * Sends an idempotent enter request: the owner gets at most one entry, and none once the epoch has changed. With
+   * `alone`, it enters only an empty queue.
    */
   async #tryToEnter(request: EntryRequest, state: EtcdEntryState, alone: boolean): Promise<EtcdTxnReply> {
     const { session, name } = state;
@@ -208,7 +199,6 @@ export class EtcdEntries {
     }
   }
 
-  /** @param ahead the first entry of the queue; `undefined` if the queue was empty */
   async #entered(
     request: EntryRequest,
     state: EtcdEntryState,
@@ -221,7 +211,7 @@ export class EtcdEntries {
     return { entry, position };
   }
 
-  /** Handles an enter request whose comparison failed. Returns `undefined` if it should be retried. */
+  /** Handles a failed comparison. Returns `undefined` if the request should be retried. */
   async #refused(request: EntryRequest, state: EtcdEntryState, reply: EtcdTxnReply): Promise<Entered | undefined> {
     const { session } = state;
     const own = found(reply, 0);
@@ -235,13 +225,13 @@ export class EtcdEntries {
     const holder = found(reply, 2);
     if (own === undefined) {
       if (request.wait || holder === undefined) return undefined;
-      // An earlier attempt of this request may still be applied.
+      // An earlier attempt may still be applied.
       if (state.maybeApplied) await this.#remove(state);
       else session.remove(state);
       return { entry: undefined, holder: holderIn(holder.value) };
     }
     if (own.lease === session.lease) return this.#entered(request, state, own.create_revision, holder);
-    // The entry belongs to an old session and may vanish at any moment, so it is replaced.
+    // The entry belongs to an old session, and may vanish at any moment.
     await this.requests.removeExactly(own);
     return undefined;
   }

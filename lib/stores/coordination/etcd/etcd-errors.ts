@@ -1,6 +1,6 @@
 import { isLockError, LockStoreError, type LockError } from '../../../core/errors/index.js';
 
-// gRPC status codes. The error messages of etcd3 start with them.
+// gRPC status codes.
 const CANCELLED = 1;
 const UNKNOWN = 2;
 const DEADLINE_EXCEEDED = 4;
@@ -10,10 +10,9 @@ const INTERNAL = 13;
 const UNAVAILABLE = 14;
 const TRANSIENT = [CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
-/** Errors that prove that a request was not applied: it was never sent, or was refused before processing. */
+/** Errors that prove that a request was not applied. */
 const NOT_SENT =
   /No connection established|Name resolution failed|etcdserver: (no leader|not leader|too many requests)|circuit breaker/;
-// Errors that a retry cannot fix until the configuration changes.
 const PERMANENT =
   /permission denied|authentication failed|authentication is not enabled|user name (is empty|not found)|user is not/i;
 
@@ -25,7 +24,6 @@ export const isLeaseGone = matching(/requested lease not found|EtcdLeaseInvalidE
 export const isLeaseTaken = matching(/lease already exists/);
 const isTokenRefused = matching(/revision of auth store is old|auth: revision in header is old|invalid auth token/);
 
-/** Replaces etcd's refusal of a token that the store has sent. */
 export class StaleLoginError extends Error {
   override readonly name = 'StaleLoginError';
 
@@ -34,12 +32,11 @@ export class StaleLoginError extends Error {
   }
 }
 
-/** Whether etcd has refused the auth token, because it has expired or the permissions have changed since the login. */
+/** Whether etcd has refused the auth token, as after its expiry or a change of permissions. */
 export function isStaleLogin(error: unknown): boolean {
   return error instanceof StaleLoginError || isTokenRefused(error);
 }
 
-/** Creates the error for a call that got no reply within `timeout` ms. */
 export function timeoutError(timeout: number): Error {
   return Object.assign(new Error(`no reply within ${Math.round(timeout)} ms`), { code: DEADLINE_EXCEEDED });
 }
@@ -52,10 +49,6 @@ export class MalformedReplyError extends Error {
   }
 }
 
-/**
- * Classifies a failure. `transient`: a retry may succeed. `maybeApplied`: the request may have been applied, or may
- * still be.
- */
 export function failureOf(error: unknown): { readonly transient: boolean; readonly maybeApplied: boolean } {
   if (error instanceof MalformedReplyError) return { transient: false, maybeApplied: true };
   if (isStaleLogin(error)) return { transient: true, maybeApplied: false };
@@ -73,10 +66,7 @@ export function toLockError(error: unknown, address: string): LockError {
   return new LockStoreError(`etcd at ${address}: ${text}`, { cause: clean(error), retryable: !permanent });
 }
 
-/**
- * Returns the error for `open()` if no member was reachable or replied within `timeout` ms. Other failures are returned
- * unchanged.
- */
+/** Rewords the failure of `open()` if no member was reachable or replied in time. */
 export function unreached(address: string, timeout: number, failure: unknown): unknown {
   const { cause } = Object(failure) as { cause?: unknown };
   const text = textOf(cause);
@@ -86,14 +76,11 @@ export function unreached(address: string, timeout: number, failure: unknown): u
   return new LockStoreError(`etcd at ${address} ${problem}`, { cause });
 }
 
-/** Whether the call timed out. */
 export function isDeadline(error: unknown): boolean {
   return codeOf(error) === DEADLINE_EXCEEDED;
 }
 
-/**
- * Returns a copy that is safe to log. The client's error may carry the call's metadata, which includes the auth token.
- */
+/** Returns a copy that is safe to log, because the call's metadata includes the auth token. */
 function clean(error: unknown): Error {
   const copy: Error & { code?: unknown } = new Error(textOf(error));
   if (error instanceof Error) copy.name = error.name === 'Error' ? error.constructor.name : error.name;
@@ -101,7 +88,7 @@ function clean(error: unknown): Error {
   return copy;
 }
 
-/** Returns the gRPC status code. etcd3 keeps it only in the message. */
+/** etcd3 keeps the gRPC status code only in the message. */
 function codeOf(error: unknown): number | undefined {
   const { code } = Object(error) as { code?: unknown };
   if (typeof code === 'number') return code;

@@ -12,7 +12,6 @@ import { EtcdNames, limitOf, type KeyRange } from './etcd-names.js';
 import { all, first, found, foundAll, leaseTime, put, remove, type EtcdKeyValue } from './etcd-protocol.js';
 import { EtcdRequests } from './etcd-requests.js';
 
-// Limits the retries when the holder changes between two requests.
 const MAX_ATTEMPTS = 20;
 const PAGE_SIZE = 1_000;
 
@@ -35,7 +34,6 @@ export class EtcdHolders {
     return holders[0] && { ...holders[0], waiters: length - holders.length, holders, limit: Math.min(...limits) };
   }
 
-  /** Lists held keys in the order of their hashes. */
   async list(request: ListRequest): Promise<ListedKey[]> {
     const listed: ListedKey[] = [];
     const { start, end } = this.names.all;
@@ -44,7 +42,7 @@ export class EtcdHolders {
       const { reply } = await this.requests.txn({ success: [{ request_range: page }] });
       const entries = foundAll(reply, 0);
       for (const { key: name, value } of entries) {
-        // The entries of a queue are adjacent, so this skips the rest of a queue that was already listed.
+        // The entries of a queue are adjacent, so this skips the rest of a listed queue.
         if (name.compare(from) < 0) continue;
         from = Buffer.concat([name, Buffer.of(0)]);
         const queue = this.names.queueOf(name);
@@ -60,7 +58,6 @@ export class EtcdHolders {
     }
   }
 
-  /** Removes the entries of all holders, or only that of `owner`. */
   async remove(queue: KeyRange, owner?: string): Promise<boolean> {
     for (let attempts = MAX_ATTEMPTS; attempts > 0; attempts -= 1) {
       const [holding] = await this.#holding(queue);
@@ -83,7 +80,6 @@ export class EtcdHolders {
     await this.requests.txn({ success: [remove(name)] });
   }
 
-  /** Returns the entries that hold the key, and the holder limit of each. */
   async #holding(queue: KeyRange): Promise<[readonly EtcdKeyValue[], readonly number[]]> {
     const { reply } = await this.requests.txn({ success: [all(queue)] });
     const entries = foundAll(reply, 0);
@@ -106,5 +102,4 @@ export class EtcdHolders {
   }
 }
 
-/** An entry that is not understood goes by its name. */
 const ownerOf = ({ key, value }: EtcdKeyValue): string => parseEntryValue(value).owner ?? String(key);

@@ -3,9 +3,8 @@ import { isStaleLogin } from './etcd-errors.js';
 import type { EtcdRpc } from './etcd3-internals.js';
 
 /**
- * Far longer than the timeout of a request. After a restart of etcd, all processes log in at once, and each login costs
- * it a bcrypt hash. If they gave up and started again, none would finish. gRPC's keep-alive pings detect a silent
- * connection before this timeout.
+ * After a restart of etcd, all processes log in at once, and each login costs it a bcrypt hash. With the short timeout
+ * of a request, none would finish. gRPC's pings detect a silent connection sooner.
  */
 const LOGIN_TIMEOUT_MS = 20_000;
 
@@ -15,10 +14,8 @@ export interface EtcdAuth {
 }
 
 /**
- * The auth token for one member, which concurrent calls share.
- *
- * It replaces the login of etcd3, which uses a connection that is never replaced when it goes silent, and logs in again
- * for each call that finds the token expired.
+ * The shared auth token for one member. The login of etcd3 never replaces a silent connection, and logs in again for
+ * each call that finds the token expired.
  */
 export class EtcdLogin {
   #token: string | undefined;
@@ -30,7 +27,6 @@ export class EtcdLogin {
     private readonly auth: EtcdAuth,
   ) {}
 
-  /** Calls `send` with the token. If etcd refuses that token, the next call logs in again. */
   async use<T>(send: (token: string) => Promise<T>): Promise<T> {
     const token = this.#token ?? (await (this.#loggingIn ??= this.#logIn()));
     try {
@@ -41,7 +37,7 @@ export class EtcdLogin {
     }
   }
 
-  /** Forgets a token that etcd has refused. A late refusal does not affect its successor. */
+  /** Forgets a refused token. A late refusal does not affect its successor. */
   discard(token: string | undefined): void {
     if (this.#token === token) this.#token = undefined;
   }

@@ -2,7 +2,7 @@ import { hash, randomBytes } from 'node:crypto';
 import type { EntryRequest } from '../queue-dialect.js';
 import { fieldsOf, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
-/** A range of etcd keys, from `start` (inclusive) to `end` (exclusive). */
+/** `end` is exclusive. */
 export interface KeyRange {
   readonly start: Buffer;
   readonly end: Buffer;
@@ -15,7 +15,6 @@ export interface KeyRange {
 export class EtcdNames {
   constructor(private readonly prefix: string) {}
 
-  /** `generation` and `number` distinguish the entries of one session in the same queue. */
   entry(key: string, lease: string, generation: number, number: number): string {
     return `${this.#folder(key)}${lease}.${generation}.${number}`;
   }
@@ -24,15 +23,15 @@ export class EtcdNames {
     return rangeOf(this.#folder(key));
   }
 
-  /** Returns the queue of a name in {@link all}, or `undefined` if it is no entry of this prefix. */
+  /** Returns `undefined` if the name is no entry of this prefix. */
   queueOf(name: Buffer): KeyRange | undefined {
     const [, hash] = /^\/([0-9a-f]{64})\/[^/]*$/.exec(String(name).slice(this.prefix.length)) ?? [];
     return hash === undefined ? undefined : rangeOf(`${this.prefix}/${hash}/`);
   }
 
   /**
-   * The range of all queues. Hexadecimal hashes sort before `sessions`, so session markers are excluded. A longer
-   * prefix, such as `app/billing` below `app`, can lie within it.
+   * The range of all queues. Hexadecimal hashes sort before `sessions`. A longer prefix, such as `app/billing` below
+   * `app`, can lie within it.
    */
   get all(): KeyRange {
     return { start: Buffer.from(`${this.prefix}/0`), end: Buffer.from(`${this.prefix}/g`) };
@@ -57,23 +56,19 @@ function rangeOf(folder: string): KeyRange {
   return { start: Buffer.from(folder), end: Buffer.from(`${folder.slice(0, -1)}0`) };
 }
 
-/** Returns a random lease ID, in decimal. */
 export function newLeaseId(): string {
   return String(randomBytes(8).readBigUInt64BE() >> 1n);
 }
 
-/**
- * Serializes an entry's value: the readable lock key (the name has only its hash), the owner, the label and the holder
- * limit. The limit is omitted if it is 1, and 0 means unlimited.
- */
+/** Serializes an entry's value. The limit is omitted if it is 1, and 0 means unlimited. */
 export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait' | 'signal'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
   return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
 }
 
-/** Returns an entry's holder limit. An entry that is not understood, such as one of a later release, is exclusive. */
+/** Returns an entry's holder limit. An unknown format, such as that of a later release, counts as exclusive. */
 export function limitOf({ key: name, value }: { readonly key: Buffer; readonly value: Buffer }): number {
-  // Each acquisition reads all entries ahead of it, and most have no limit, so their JSON is not parsed.
+  // Each acquisition reads all entries ahead of it, so parse only those that have a limit.
   if (!value.includes('"limit"')) return 1;
   const { key, owner, label, limit, ...others } = fieldsOf(value);
   if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 0) return 1;

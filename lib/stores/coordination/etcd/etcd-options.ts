@@ -24,56 +24,35 @@ export interface EtcdCredentials {
 /** The options of {@link etcdStore}. Exactly one of `client` and `hosts` is required. */
 export interface EtcdStoreOptions extends DataLossOptions {
   /**
-   * An existing `Etcd3` client (etcd3 1.1). The store never closes it or changes its options, and the start-up log
-   * lacks its address.
+   * An existing `Etcd3` client (etcd3 1.1), which the store never closes or reconfigures.
    *
-   * Prefer `hosts` for a cluster. The client picks a random member for each call, and avoids a member for 5 s after
-   * three failures. With a `ttl` below 15 s, an outage can therefore lose locks that `hosts` would have kept.
-   *
-   * Prefer `hosts` with authentication too. The client logs in again for each call that finds its token expired, on a
-   * connection that it never replaces. It also cannot start while its first host is silent.
+   * Prefer `hosts`. This client picks a random member for each call, and avoids one for 5 s after three failures, so an
+   * outage can lose locks with a `ttl` below 15 s. With authentication, it logs in again for each call that finds its
+   * token expired, on a connection that it never replaces, and cannot start while its first host is silent.
    */
   readonly client?: EtcdClient | undefined;
   /**
-   * The client URLs of the members, such as `'http://localhost:2379'`, `'https://…'` for TLS, or `'unix:/path'`. They
-   * take no credentials, path or parameters. The store creates one etcd3 client per member, and closes them at
-   * shutdown.
-   *
-   * It uses one member, and switches to the next when that fails. With the default `ttl`, the connection is closed
-   * about two minutes after the last lock, before a NAT gateway would forget it. While a member is unresponsive,
-   * attempts to connect to it accumulate, about one every `commandTimeout`.
-   *
-   * Behind etcd's gRPC proxy, use a `ttl` of 10 s or more. The proxy delays a keep-alive by up to 0.5 s, and a new
-   * proxy can drop its first reply.
+   * The client URLs of the members, such as `'http://localhost:2379'`, `'https://…'` for TLS, or `'unix:/path'`. The
+   * store uses one member until it fails. Attempts to connect to an unresponsive one accumulate, about one every
+   * `commandTimeout`. Behind etcd's gRPC proxy, which delays keep-alives, use a `ttl` of 10 s or more.
    */
   readonly hosts?: string | readonly string[] | undefined;
   /** The credentials for etcd authentication. Only with `hosts`. */
   readonly auth?: { readonly username: string; readonly password: string } | undefined;
   /** The TLS certificates. Only with `hosts`. */
   readonly credentials?: EtcdCredentials | undefined;
-  /** Additional etcd3 options, such as `grpcOptions`, but not `hosts`, `auth` or `credentials`. Only with `hosts`. */
+  /** Further etcd3 options, such as `grpcOptions`. Only with `hosts`. */
   readonly options?: Readonly<Record<string, unknown>> | undefined;
   /**
    * The prefix of all etcd keys, without a trailing slash. Processes with the same prefix share their locks; `app` and
-   * `app/billing` share none.
-   *
-   * With the default, `lock/<SHA-256 of the key>/…` are the entries of a queue, each with the key, the owner token and
-   * the label. `lock/sessions/<lease>` marks a lease. A forced release creates and deletes
-   * `lock/sessions/<lease>/evicted`, to notify the holder. All of them are deleted with their lock or lease.
+   * `app/billing` share none. A key's entries are below `<prefix>/<SHA-256 of the key>/`, and the markers of leases
+   * below `<prefix>/sessions/`.
    * @default 'lock'
    */
   readonly prefix?: string | undefined;
-  /**
-   * The timeout of a request, including retries on other members. After it, etcd counts as unavailable, and a half-open
-   * connection is replaced. The default leaves time for a replicated write and for a leader election.
-   * @default '2s'
-   */
+  /** The timeout of a request, including retries on other members. Leave time for a leader election. @default '2s' */
   readonly commandTimeout?: Duration | undefined;
-  /**
-   * The interval at which a waiter polls. Watches wake waiters and resume after a reconnect, so polling is only a
-   * fallback and can be slow.
-   * @default '5s'
-   */
+  /** How often a waiter polls, in case a watch event was lost. @default '5s' */
   readonly pollInterval?: Duration | undefined;
   /** The timeout of the first connection. @default '5s' */
   readonly connectTimeout?: Duration | undefined;
@@ -129,7 +108,6 @@ const RULES = {
 
 export type EtcdSettings = Values<typeof RULES>;
 
-/** @throws LockOptionsError */
 export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   const settings = readOptions(SHAPE, RULES, given);
   const { hosts = [], credentials, options } = settings;
@@ -144,7 +122,6 @@ export function readEtcdOptions(given: EtcdStoreOptions): EtcdSettings {
   return settings;
 }
 
-/** Describes a value that is not a supported client, for an error message. Returns `undefined` if it is supported. */
 function clientProblem(client: unknown): string | undefined {
   if (!hasMethod(client, 'close')) {
     // The gRPC calls of a namespace would bypass its prefix.
@@ -161,7 +138,7 @@ const HOST_FORMATS = [
   /^unix:[^@?]+$/,
 ];
 
-/** What etcd3 would take for a part of the host name, and the option that it belongs in. */
+/** Text that etcd3 would take for a part of the host name, and the advice for it. */
 const MISPLACED: readonly (readonly [RegExp, string])[] = [
   [/@/, 'Pass a user and a password as auth'],
   [/[?#]/, 'A host takes no parameters. For TLS, use https: and credentials, and for a login, auth'],
@@ -169,7 +146,7 @@ const MISPLACED: readonly (readonly [RegExp, string])[] = [
   [/[^/:]\/[^/]/, 'A host takes no path. To keep applications apart, set prefix'],
 ];
 
-/** Validates `hosts`. Errors never include a host, because it may contain a password. */
+/** Errors never include a host, because it may contain a password. */
 function readHosts(value: unknown, name: string, callSite: string): readonly string[] {
   const all: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (all.length === 0)

@@ -2,12 +2,11 @@ import { show } from '../../../utils/show.js';
 import { MalformedReplyError } from './etcd-errors.js';
 import type { KeyRange } from './etcd-names.js';
 
-// Builders for etcd requests and parsers for their replies. 64-bit integers are strings in both directions.
+// Builds etcd requests and parses their replies. 64-bit integers are strings in both directions.
 
 /** etcd accepts up to 128 operations in a transaction. */
 export const MAX_TXN_OPERATIONS = 100;
 
-/** A transaction. Without comparisons, `success` always runs. */
 export interface EtcdTxn {
   readonly compare?: readonly object[];
   readonly success: readonly object[];
@@ -16,7 +15,6 @@ export interface EtcdTxn {
 
 interface EtcdHeader {
   readonly revision: string;
-  /** The Raft term, as known to the member that replied. */
   readonly raft_term: string;
 }
 
@@ -55,20 +53,16 @@ export interface EtcdWatchReply {
   readonly events: readonly unknown[];
 }
 
-/** Compares the key's create revision. `'0'` means that the key does not exist. */
+/** The revision `'0'` means that the key does not exist, here and in {@link modified}. */
 export function created(key: string, revision: string): object {
   return { key: Buffer.from(key), target: 'Create', result: 'Equal', create_revision: revision };
 }
 
-/** Compares the key's modification revision. `'0'` means that the key does not exist. */
 export function modified(key: string, revision: string): object {
   return { key: Buffer.from(key), target: 'Mod', result: 'Equal', mod_revision: revision };
 }
 
-/**
- * Tests that a range is empty. etcd applies the comparison to every key in it, and no existing key has create revision
- * 0.
- */
+/** etcd applies the comparison to every key in the range, and no existing key has create revision 0. */
 export function empty({ start, end }: KeyRange): object {
   return { key: start, range_end: end, target: 'Create', result: 'Equal', create_revision: '0' };
 }
@@ -89,12 +83,11 @@ export function first(range: KeyRange): object {
   return { request_range: { ...sorted(range, 'Ascend'), limit: 1 } };
 }
 
-/** Reads all entries in queue order. */
 export function all(range: KeyRange): object {
   return { request_range: sorted(range, 'Ascend') };
 }
 
-/** Reads the last `count` entries created before `revision`, newest first. `count` may be `Infinity`. */
+/** Reads the last `count` entries created before `revision`, newest first. */
 export function lastBefore(range: KeyRange, revision: bigint, count: number): object {
   const limit = Number.isFinite(count) ? count : 0;
   return { request_range: { ...sorted(range, 'Descend'), limit, max_create_revision: String(revision - 1n) } };
@@ -104,7 +97,6 @@ function sorted({ start, end }: KeyRange, order: 'Ascend' | 'Descend'): object {
   return { key: start, range_end: end, sort_target: 'Create', sort_order: order };
 }
 
-/** Returns the first key that the transaction's operation at `index` has read. */
 export function found(reply: EtcdTxnReply, index: number): EtcdKeyValue | undefined {
   return foundAll(reply, index)[0];
 }
@@ -113,10 +105,7 @@ export function foundAll(reply: EtcdTxnReply, index: number): readonly EtcdKeyVa
   return reply.responses[index]?.response_range?.kvs ?? [];
 }
 
-/**
- * Validates the reply to a transaction, so that a malformed one is not mistaken for contention.
- * @throws MalformedReplyError if a field that decides who holds a key is missing
- */
+/** Validates the reply to a transaction, so that a malformed one is not mistaken for contention. */
 export function txnReply({ success, failure = [] }: EtcdTxn, reply: EtcdTxnReply): EtcdTxnReply {
   const { succeeded, responses, header } = Object(reply) as Partial<Record<keyof EtcdTxnReply, unknown>>;
   const { revision } = Object(header) as { revision?: unknown };

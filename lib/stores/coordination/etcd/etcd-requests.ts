@@ -22,41 +22,33 @@ import {
 const MIN_ATTEMPT_TIMEOUT_MS = 200;
 const ATTEMPTS_PER_TIMEOUT = 3;
 const BACKOFF = { initial: 20, max: 200 };
-/** The user's client enforces its own deadlines. This margin lets its error arrive before the store's timeout. */
+/** Lets the deadline error of the user's client arrive before the store's timeout. */
 const DEADLINE_GRACE_MS = 50;
 
 export interface TimedReply<T> {
   readonly reply: T;
   /** The time of the first attempt, on the monotonic clock. */
   readonly start: number;
-  /** Whether the request was sent more than once, and may therefore have been applied more than once. */
+  /** Whether the request was sent, and possibly applied, more than once. */
   readonly repeated: boolean;
 }
 
 const maybeApplied = new WeakSet<object>();
 
-/** Whether the request that failed with `error` may have been applied, or may still be. */
 export function mayHaveBeenApplied(error: unknown): boolean {
   return maybeApplied.has(error as object);
 }
 
-/** Sends requests with a timeout. A silent member uses up only part of it, which leaves time to try the others. */
+/** Sends requests with a timeout, of which a silent member uses up only a part. */
 export class EtcdRequests {
-  /** Set when the store closes. Requests fail with this error from then on. */
   closed: LockStoreError | undefined;
 
   constructor(
     readonly endpoints: EtcdEndpoints,
-    /** The default timeout of a request, in ms. */
     readonly commandTimeout: number,
   ) {}
 
-  /**
-   * Sends a request, and retries transient failures for up to `timeout` ms.
-   * @param send must be idempotent, because it may be retried
-   * @param onRetry called with each failure that is retried
-   * @throws LockStoreError
-   */
+  /** Sends a request, and retries transient failures for up to `timeout` ms, so `send` must be idempotent. */
   request<T>(send: Send<T>, timeout = this.commandTimeout, onRetry?: RetryListener): Promise<TimedReply<T>> {
     if (this.closed) return Promise.reject(this.closed);
     return new Request(this, send, timeout, onRetry).run();
@@ -66,9 +58,7 @@ export class EtcdRequests {
     return this.request((rpc, options) => rpc.txn(txn, options).then((reply) => txnReply(txn, reply)), timeout);
   }
 
-  /**
-   * Runs any number of operations, split into transactions that etcd accepts. Returns the first key that each has read.
-   */
+  /** Splits operations into transactions, and returns the first key that each operation has read. */
   each(operations: readonly object[]): Promise<(EtcdKeyValue | undefined)[]> {
     return inChunks(operations, MAX_TXN_OPERATIONS, async (success) => {
       const { reply } = await this.txn({ success });
@@ -76,7 +66,6 @@ export class EtcdRequests {
     });
   }
 
-  /** Deletes an entry. The reply says whether it existed. */
   remove(name: string): Promise<TimedReply<boolean>> {
     const key = Buffer.from(name);
     return this.request((rpc, options) => rpc.deleteRange({ key }, options).then(hasRemoved));
@@ -88,11 +77,7 @@ export class EtcdRequests {
     return this.txn({ compare: [created(name, create_revision)], success: [remove(name)] });
   }
 
-  /**
-   * Creates a lease.
-   * @param ID chosen by the caller, so that a retry does not create a second lease
-   * @param TTL in seconds
-   */
+  /** `TTL` is in seconds. The caller chooses `ID`, so that a retry does not create a second lease. */
   grantLease(ID: string, TTL: number, timeout?: number, onRetry?: RetryListener): Promise<TimedReply<{ TTL: string }>> {
     return this.request((rpc, options) => rpc.leaseGrant({ TTL, ID }, options), timeout, onRetry);
   }
@@ -135,7 +120,6 @@ class Request<T> {
         }
         const reported = this.#reported(error);
         if (this.requests.closed || !failure.transient || this.#left() <= 0) throw reported;
-        // Tentative during the first round through the members.
         this.onRetry?.(reported, { tentative: failures < endpoints.hosts.length });
       }
       // Back off after each round through the members.
@@ -152,13 +136,12 @@ class Request<T> {
     if (endpoints.given) {
       return bounded(() => send(this.#deadlines()), { timeout: this.#left() + DEADLINE_GRACE_MS, late });
     }
-    // The call is cancelled manually, because a gRPC deadline would cost a timer here and another in etcd for every
-    // call.
+    // Cancelled manually, because a gRPC deadline costs a timer here and another in etcd.
     let call: EtcdCall | undefined;
     let isTimedOut = false;
     const started = (begun: EtcdCall): void => {
       call = begun;
-      // Authentication delayed the call past its timeout. It can be cancelled only after it has started.
+      // A login delayed the call past its timeout. Only a started call can be cancelled.
       if (isTimedOut) queueMicrotask(() => begun.cancel());
     };
     this.#sent += 1;
@@ -173,8 +156,8 @@ class Request<T> {
   }
 
   /**
-   * Gives each attempt its own deadline, and counts the attempts. It needs a getter with a side effect: the only sign
-   * that the user's client retries on another member is that it reads the options again.
+   * Gives each attempt its own deadline, and counts the attempts. It needs a getter, because the only sign that the
+   * user's client retries is that it reads the options again.
    */
   #deadlines(): EtcdCallOptions {
     let reading = false;
@@ -199,7 +182,7 @@ class Request<T> {
     return this.#start + this.timeout - systemClock.now();
   }
 
-  /** Builds the error to throw. If the last attempt only timed out, an earlier failure is the more useful reason. */
+  /** If the last attempt only timed out, an earlier failure is the more useful reason. */
   #reported(last: unknown): LockError {
     const reason = isDeadline(last) ? (this.#reason ?? last) : last;
     const reported = this.requests.closed ?? toLockError(reason, this.requests.endpoints.address);

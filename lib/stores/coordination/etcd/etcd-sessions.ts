@@ -11,15 +11,12 @@ import type { EtcdRequests } from './etcd-requests.js';
 import type { EtcdWatches } from './etcd-watches.js';
 import type { EtcdRpc } from './etcd3-internals.js';
 
-/** The keep-alive interval, as a fraction of the ttl. The session's entries are checked after each keep-alive. */
+/** The constants without `_MS` are fractions of the ttl. */
 const KEEP_ALIVE_INTERVAL = 1 / 3;
 const MAX_KEEP_ALIVE_INTERVAL_MS = 10_000;
-/** The timeout of a keep-alive, as a fraction of the ttl. */
 const KEEP_ALIVE_TIMEOUT = 1 / 2;
-/** The delay after a failed keep-alive, as a fraction of the ttl. */
 const RETRY_DELAY = 1 / 50;
 const MAX_RETRY_DELAY_MS = 1_000;
-/** An unused session is ended after this time. */
 const IDLE_TIMEOUT_MS = 60_000;
 
 /**
@@ -35,15 +32,14 @@ const REVOKE_DELAY_MS = 50;
 
 /** The sessions of a store: one per requested ttl, rounded up to whole seconds. */
 export class EtcdSessions {
-  /** The sessions by their requested ttl, in seconds. */
+  /** By requested ttl, in seconds. */
   readonly #byTtl = new Map<number, Promise<EtcdSession>>();
-  /** The sessions that may still exist in etcd, including ended ones whose revocation is unconfirmed. */
+  /** Includes ended sessions whose revocation is unconfirmed. */
   readonly #existing = new Set<EtcdSession>();
   #closed = false;
-  /** No session is created before this time. */
   #notBefore = 0;
 
-  /** @param check called after each keep-alive of a session with entries */
+  /** `check` is called after each keep-alive of a session with entries. */
   constructor(
     private readonly requests: EtcdRequests,
     private readonly names: EtcdNames,
@@ -51,7 +47,6 @@ export class EtcdSessions {
     private readonly check: (session: EtcdSession) => Promise<void>,
   ) {}
 
-  /** Returns a live session that lasts at least `ttl` ms without a keep-alive. */
   async get(ttl: number): Promise<EtcdSession> {
     const seconds = Math.max(1, Math.ceil(ttl / 1_000));
     for (let attempts = 2; attempts > 0; attempts -= 1) {
@@ -65,9 +60,6 @@ export class EtcdSessions {
     );
   }
 
-  /**
-   * Finds the state of the owner's entry, including in a session that has ended locally but may still exist in etcd.
-   */
   stateOf(owner: string): EtcdEntryState | undefined {
     for (const { states } of this.#existing) {
       const state = states.get(owner);
@@ -76,7 +68,7 @@ export class EtcdSessions {
     return undefined;
   }
 
-  /** Ends all sessions, here and in etcd. With `keepHolds`, those that hold a key are left to expire in etcd. */
+  /** Ends all sessions. With `keepHolds`, those that hold a key are left to expire in etcd. */
   async close(reason: LockStoreError, keepHolds = false): Promise<void> {
     this.#closed = true;
     await Promise.allSettled(this.#byTtl.values());
@@ -96,7 +88,7 @@ export class EtcdSessions {
     return opening;
   }
 
-  /** Starts the keep-alives and the watches of a new session, which may already have ended. */
+  /** Starts the keep-alives and watches of a session, which may already have ended. */
   #keep(session: EtcdSession): EtcdSession {
     this.#existing.add(session);
     session.keep();
@@ -110,7 +102,7 @@ export class EtcdSessions {
       stopListening();
       // etcd may have ended the sessions of other processes too, and they may notice it later.
       if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE_MS;
-      // Revoke the lease, so that waiters do not have to wait for it to expire.
+      // Waiters need not wait for a revoked lease to expire.
       if (!this.#closed) void this.#revoke(session.lease).then(() => this.#existing.delete(session));
     });
     return session;
@@ -129,9 +121,9 @@ export class EtcdSessions {
       session.raiseEpoch(marked.reply.header.revision);
       return this.#keep(session);
     } catch (error) {
-      // The lease has no entries, so it can be left to expire if this fails.
+      // The lease has no entries, so it can be left to expire.
       void this.#revoke(lease, MAX_UNUSED_REVOKE_ATTEMPTS);
-      // etcd created the lease, but the reply with the granted ttl was lost. Start over with a new lease.
+      // The lease exists, but the reply with its granted ttl was lost.
       if (isLeaseTaken(error)) return this.#grant(seconds);
       throw error;
     }
@@ -140,12 +132,12 @@ export class EtcdSessions {
   /** Deletes the entries before revoking the lease, so that waiters see a release instead of a crash. */
   async #release({ lease, states }: EtcdSession): Promise<void> {
     await this.requests.each([...states.values()].map(({ name }) => remove(name))).catch(() => undefined);
-    // Woken waiters check the previous holder's session, and must find that it still exists.
+    // Woken waiters must find that the previous holder's session still exists.
     if (states.size > 0) await sleep(systemClock, REVOKE_DELAY_MS);
     await this.#revoke(lease);
   }
 
-  /** Revokes a lease, with retries. Never rejects: if the store closes or etcd refuses, the lease is left to expire. */
+  /** Never rejects: if the store closes or etcd refuses, the lease is left to expire. */
   async #revoke(lease: string, attempts = Infinity): Promise<void> {
     for (let left = attempts; left > 0; left -= 1) {
       try {
@@ -161,29 +153,24 @@ export class EtcdSessions {
 
 /** An etcd lease that is kept alive and shared by the entries of many locks. */
 export class EtcdSession extends LiveSession {
-  /** The states of the session's entries, by owner. An entry under this lease that has no state is an orphan. */
+  /** The states by owner. An entry under this lease without a state is an orphan. */
   readonly states = new Map<string, EtcdEntryState>();
   readonly #names = new Set<string>();
-  /** Part of every entry name. It is incremented when a name is unsafe to reuse. */
+  /** A part of every entry name, incremented when a name is unsafe to reuse. */
   #generation = 0;
   usedAt = systemClock.now();
-  /**
-   * The modification revision of the marker key. When it changes, etcd refuses enter requests that were sent earlier.
-   */
+  /** The marker's modification revision. When it changes, etcd refuses the enter requests that were sent earlier. */
   epoch = '0';
-  /** Whether etcd ended the session, as opposed to a local timeout. */
   endedByEtcd = false;
   #timer: Timer | undefined;
   #checking = false;
 
-  /** @param check called after each keep-alive while the session has entries */
   constructor(
     private readonly requests: EtcdRequests,
-    /** The lease ID, in decimal. */
     readonly lease: string,
-    /** The ttl that etcd granted, in ms. */
+    /** As granted by etcd, in ms. */
     readonly ttl: number,
-    /** The name of the marker key, which exists as long as the session does. */
+    /** The key that exists as long as the session does. */
     readonly marker: string,
     private readonly check: (session: EtcdSession) => Promise<void>,
   ) {
@@ -195,8 +182,8 @@ export class EtcdSession extends LiveSession {
   }
 
   /**
-   * Chooses a name for the owner's entry, unless it has one. Entry names are reused, because a range read scans every
-   * name that was used since the last compaction.
+   * Chooses a name for the owner's entry. Names are reused, because a range read scans every name since the last
+   * compaction.
    */
   add(owner: string, key: string, names: EtcdNames): EtcdEntryState {
     const known = this.states.get(owner);
@@ -219,7 +206,6 @@ export class EtcdSession extends LiveSession {
     if (state.openRemovals > 0) this.#generation += 1;
   }
 
-  /** Whether an owner's entry has this name. */
   uses(name: string): boolean {
     return this.#names.has(name);
   }
@@ -236,13 +222,11 @@ export class EtcdSession extends LiveSession {
     this.end(new Error('etcd has ended the session'));
   }
 
-  /** Sends keep-alives until the session ends. */
   keep(): void {
     this.#keepAliveLater();
     this.onEnd(() => this.#timer?.cancel());
   }
 
-  /** Checks that the session still exists in etcd, after a watch event for its marker. */
   async verify(): Promise<void> {
     // If this request fails, the next keep-alive finds out.
     const result = await this.requests.txn({ success: [get(this.marker)] }).catch(() => undefined);
@@ -259,7 +243,7 @@ export class EtcdSession extends LiveSession {
       this.end(new Error('the session was idle'));
       return;
     }
-    // Scheduled first, because a round takes several turns of the event loop, which can be seconds in a busy process.
+    // Scheduled first, because a round can take seconds in a busy process.
     this.#keepAliveLater();
     // A failed keep-alive is retried until the session expires.
     const confirmed = await this.#keepAlive().catch((error: unknown) => void (this.renewalError = error));
@@ -267,14 +251,13 @@ export class EtcdSession extends LiveSession {
     if (!confirmed) this.#keepAliveLater(Math.min(this.ttl * RETRY_DELAY, MAX_RETRY_DELAY_MS));
     if (confirmed === undefined || this.states.size === 0 || this.#checking) return;
     this.#checking = true;
-    // A failed check is repeated after the next keep-alive.
     await this.check(this).catch(() => undefined);
     this.#checking = false;
   }
 
   /**
-   * Renews the lease. A leader that was paused and replaced still replies to queued keep-alives as if it were the
-   * leader. A renewal therefore counts only if a quorum read afterwards shows the same Raft term.
+   * A leader that was paused and replaced still replies to queued keep-alives. A renewal therefore counts only if a
+   * quorum read afterwards shows the same Raft term.
    */
   async #keepAlive(): Promise<boolean> {
     const { requests, lease } = this;
@@ -292,19 +275,15 @@ export class EtcdSession extends LiveSession {
   }
 }
 
-/** The state of an owner's entry, from the enter request until its removal. */
 export class EtcdEntryState extends EntryState {
-  /** The entry, once etcd has confirmed it. */
   entry: Entry | undefined;
-  /** Whether an enter request may still be applied, because one of its attempts got no reply. */
+  /** Whether an enter request got no reply, and may still be applied. */
   maybeApplied = false;
-  /** The session's epoch when the latest enter request was sent. */
   epoch = '0';
-  /** The number of enter requests in flight. */
   openEntries = 0;
-  /** The leases of the entries that were ahead of this one at the last poll. */
+  /** The leases of the entries that were ahead at the last poll. */
   aheadLeases: readonly string[] = [];
-  /** The number of deletes for this name that are in flight or may still be applied. */
+  /** The number of deletes that may still be applied. */
   openRemovals = 0;
 
   constructor(
@@ -316,17 +295,14 @@ export class EtcdEntryState extends EntryState {
   }
 }
 
-/**
- * Sends a keep-alive on its own stream. A shared stream would need a liveness check, and would serialize the
- * keep-alives.
- */
+/** Uses its own stream, because a shared one would need a liveness check, and would serialize the keep-alives. */
 async function keepAliveOnce(rpc: EtcdRpc, lease: string, options: EtcdCallOptions): Promise<EtcdKeepAliveReply> {
   const stream = await rpc.leaseKeepAlive(options);
   return new Promise((resolve, reject) => {
     stream.on('data', (reply) => {
       resolve(reply);
-      // Ended only after the reply, because a gRPC proxy drops the request of an ended stream. Cancelling instead would
-      // make etcd3 close its connections to the member.
+      // A gRPC proxy drops the request of a stream that ends before the reply. Cancelling instead would make etcd3
+      // close its connections to the member.
       stream.end();
     });
     stream.on('error', reject);

@@ -21,34 +21,30 @@ interface Watch {
   seen: bigint;
   readonly notify: () => void;
   id?: string;
-  /** Whether the watch was already registered on an earlier stream. */
+  /** Whether an earlier stream had the watch. */
   reopened?: boolean;
 }
 
 interface OpenStream {
   readonly host: string;
-  /** The auth token with which the stream was opened. */
   readonly token: string | undefined;
   readonly stream: EtcdStream<EtcdWatchReply>;
-  /** The watches that await their ID from the server, in request order. */
+  /** The watches that await their ID, in request order. */
   readonly pending: Watch[];
   readonly byId: Map<string, Watch>;
   repliedAt: number;
 }
 
 interface WatchSettings {
-  /** The interval of the stream's liveness check, in ms. */
+  /** The interval and the timeout of the stream's liveness check, in ms. */
   readonly interval: number;
-  /** The timeout of the liveness check, in ms. */
   readonly timeout: number;
-  /** Called when streams fail repeatedly. It is not called again until after {@link onRestored}. */
   readonly onFailing?: (reason: string) => void;
   readonly onRestored?: () => void;
 }
 
 /**
- * Notifies waiters when entries are deleted. All watches share one stream, which is reopened when it ends or goes
- * silent.
+ * Notifies waiters when entries are deleted. All watches share one stream.
  *
  * Watches start at the current revision, because etcd serves past revisions only ten times a second. A waiter that last
  * saw an older revision is notified, so that it polls again.
@@ -70,11 +66,6 @@ export class EtcdWatches {
     };
   }
 
-  /**
-   * Watches an entry for deletion.
-   * @param seen a revision in which the entry existed
-   * @returns a function that stops the watch
-   */
   add(name: string, seen: bigint, notify: () => void): () => void {
     const watch: Watch = { name, seen, notify };
     this.#watches.add(watch);
@@ -166,7 +157,6 @@ export class EtcdWatches {
     }
   }
 
-  /** @param tolerated the number of consecutive failures that are not reported */
   #reopen(open: OpenStream, reason: string, tolerated: number): void {
     if (open !== this.#open) return;
     this.#drop();

@@ -37,7 +37,6 @@ export interface RawClient extends EtcdClient {
 
 type Leases = RawClient['leaseClient'];
 
-/** The gRPC methods of a client that has passed {@link internalsProblem}. */
 export class EtcdRpc {
   readonly #client: RawClient;
 
@@ -60,9 +59,6 @@ export class EtcdRpc {
   }
 }
 
-/**
- * Describes the first private member that the client lacks, for an error message. Returns `undefined` if it has all.
- */
 export function internalsProblem(client: EtcdClient): string | undefined {
   for (const [service, methods] of Object.entries(SERVICES)) {
     const missing = methods.find((method) => !hasMethod(Reflect.get(client, service), method));

@@ -13,7 +13,7 @@ const METHODS = ['on', 'queue', 'connect', 'onSocketConnected', 'onSocketData', 
 /** The states of the connection manager that the client's `State` does not show. */
 const MANAGER_STATE = { connecting: 1, closing: -1, closed: -2 } as const;
 
-/** Protocol opcodes. The last two were added in ZooKeeper 3.5, and the library does not support them. */
+/** The library lacks the last two, which were added in ZooKeeper 3.5. */
 const OPCODE = { create: 1, getData: 4, create2: 15, createContainer: 19 } as const;
 
 const FRAME_HEADER_BYTES = 4;
@@ -55,10 +55,7 @@ interface ClientRequest {
   toBuffer(): Buffer;
 }
 
-/**
- * Checks that the client has the private members that this file uses. Only {@link addressOf} may be called before it.
- * @throws LockOptionsError
- */
+/** Checks the private members that this file uses. Only {@link addressOf} may be called before it. */
 export function checkInternals(client: RawClient): void {
   const missing = missingMember(client as Partial<ClientInternals>);
   if (missing === undefined) return;
@@ -78,7 +75,6 @@ function managerOf(client: RawClient): ConnectionManager {
   return (client as RawClient & ClientInternals).connectionManager;
 }
 
-/** Returns the client's connection string for messages, if it is known. */
 export function addressOf(client: RawClient): string | undefined {
   const text = (client as Partial<ClientInternals>).connectionManager?.connectionStringParser?.connectionString;
   return typeof text === 'string' ? text : undefined;
@@ -92,7 +88,6 @@ export function phaseOf(client: RawClient): Phase {
   return toPhase(managerOf(client).state);
 }
 
-/** Calls `listener` whenever the connection changes its state. Returns a function that removes it. */
 export function onPhase(client: RawClient, listener: (phase: Phase) => void): () => void {
   const manager = managerOf(client);
   const onState = (state: number): void => listener(toPhase(state));
@@ -104,7 +99,7 @@ function toPhase(state: number): Phase {
   return (['connecting', 'closing', 'closed'] as const).find((phase) => MANAGER_STATE[phase] === state);
 }
 
-/** Calls `listener` with each socket error of a client that {@link patch} has been applied to. */
+/** Reports the socket errors of a client that has been through {@link patch}. */
 export function onFailure(client: RawClient, listener: (failure: Error) => void): void {
   managerOf(client).on('failure', listener);
 }
@@ -116,10 +111,10 @@ export function dropSocket(client: RawClient, reason: string): void {
 
 /**
  * Works around bugs of the library, in the store's own clients only:
- * - An unknown error code (quota, throttling) throws and ends the process. The patch fails only that request.
- * - Frames are read recursively, so thousands of short replies in one chunk overflow the stack. The patch uses a loop.
- * - The reason for a connection failure is not reported. The patch emits it for {@link onFailure}.
- * - A partial frame from a closed socket is prepended to the next socket's data. The patch discards it.
+ * - An unknown error code (quota, throttling) throws and ends the process.
+ * - Frames are read recursively, so thousands of short replies in one chunk overflow the stack.
+ * - The reason for a connection failure is not reported.
+ * - A partial frame from a closed socket is prepended to the next socket's data.
  */
 export function patch(client: RawClient): void {
   const manager = managerOf(client);
@@ -174,15 +169,12 @@ export function kill(client: RawClient): void {
   disconnect();
 }
 
-/**
- * Returns a view of the client without `retries`, which could repeat a create seconds after the store has abandoned it.
- */
+/** The client's `retries` could repeat a create seconds after the store has abandoned it. */
 export function withoutRetries(client: RawClient): RawClient {
   const { options } = client as RawClient & ClientInternals;
   return Object.create(client, { options: { value: { ...options, retries: 0 } } }) as RawClient;
 }
 
-/** Returns a view of the client whose create() makes containers. */
 export function creatingContainers(client: RawClient): RawClient {
   // The reply starts like the reply to a plain create.
   return withOpcode(client, OPCODE.createContainer, OPCODE.create, (reply) => reply);
@@ -190,17 +182,14 @@ export function creatingContainers(client: RawClient): RawClient {
 
 /** Returns a view of the client whose create() yields a {@link Created} instead of a path. */
 export function returningStats(client: RawClient): RawClient {
-  // On the wire, the reply (a string and a stat) has the same layout as that of getData() (a buffer and a stat).
+  // The reply (a string and a stat) has the same layout as that of getData().
   return withOpcode(client, OPCODE.create2, OPCODE.getData, (reply) => {
     const { data, stat } = (reply as { payload: { data: Buffer; stat: Stat } }).payload;
     return { payload: { path: { path: data.toString(), stat } satisfies Created } };
   });
 }
 
-/**
- * Returns a view of the client whose create() is sent with `requestOpcode`. The reply is parsed as `replyOpcode`, then
- * passed to `convert`.
- */
+/** Returns a view of the client whose create() is sent as `requestOpcode`, and parsed as `replyOpcode`. */
 function withOpcode(
   client: RawClient,
   requestOpcode: number,

@@ -1,4 +1,4 @@
-/** The package has no types. This declares only what the store and its tests use. */
+/** The package has no types. These are what the store and its tests use. */
 declare module 'node-zookeeper-client' {
   export class Id {
     constructor(scheme: string, id: string);

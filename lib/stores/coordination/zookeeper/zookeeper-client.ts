@@ -30,11 +30,11 @@ const installed = optionalPackage('node-zookeeper-client', 'createClient', async
   }
 });
 
-// The delay after all servers have been tried. The library's default of one second is too long for a short session.
+// The delay after all servers have been tried. The default of one second is too long for a short session.
 const SPIN_DELAY_MS = 200;
 
 export interface ConnectionListener {
-  /** @param since the start of the successful connection attempt, on the monotonic clock; `-Infinity` if unknown */
+  /** `since` is the start of the successful attempt, on the monotonic clock, or `-Infinity` if unknown. */
   connected(since: number): void;
   disconnected(): void;
   ended(cause: LockError): void;
@@ -46,21 +46,17 @@ export type Using<T> = (connection: ZookeeperConnection) => Promise<T>;
 export class ZookeeperConnection {
   readonly requests: ZookeeperRequests;
   readonly watches: ZookeeperWatches;
-  /** Whether the store created the client and must close it. */
   readonly owned: boolean;
   readonly chroot: string;
   listener: ConnectionListener | undefined;
   connected = false;
-  /** The reason why the connection has ended permanently. */
   ended: LockError | undefined;
-  /** Called for each failed connection attempt. */
   onRetry: RetryListener | undefined;
 
-  /** The start of the latest connection attempt. */
   #since = -Infinity;
   readonly #createdAt = performance.now();
   readonly #changes = new Changes().setMaxListeners(0);
-  /** The error of the last failed connection attempt. Only the store's own clients report it. */
+  /** Only the store's own clients report why a connection attempt failed. */
   #failure: Error | undefined;
   readonly #onState = ({ code }: { readonly code: number }): void => this.#changed(code);
   readonly #stopWatchingPhase: () => void;
@@ -81,24 +77,22 @@ export class ZookeeperConnection {
       onFailure(client, (failure) => {
         this.#failure = failure;
         failures += 1;
-        // Tentative during the first round through the servers.
         this.onRetry?.(this.unreachable(), { tentative: failures <= address.split(',').length });
       });
       client.connect();
     } else if (isConnected(client)) this.#changed(CLIENT_STATE.connected);
   }
 
-  /** The session ID in hexadecimal, for comparison with a node's `ephemeralOwner`. */
+  /** In hexadecimal, for comparison with a node's `ephemeralOwner`. */
   get sessionId(): string {
     return this.client.getSessionId().toString('hex');
   }
 
-  /** The session timeout negotiated with the server, in ms. */
+  /** As negotiated with the server, in ms. */
   get sessionTimeout(): number {
     return this.client.getSessionTimeout();
   }
 
-  /** Waits up to `commandTimeout` for the client to be connected. */
   async ready(): Promise<void> {
     const timeout = this.settings.commandTimeout;
     if (!this.connected && !this.ended) await this.#changes.next(timeout);
@@ -109,30 +103,24 @@ export class ZookeeperConnection {
     this.fail(`: the session has expired${this.#advice()}`);
   }
 
-  /**
-   * Ends the connection permanently.
-   * @param problem the part of the error message that follows the address
-   */
+  /** Ends the connection permanently. `problem` follows the address in the error message. */
   fail(problem: string, retryable = true): void {
     this.#end(new LockStoreError(`zookeeper at ${this.address}${problem}`, { retryable }));
     if (this.owned) kill(this.client);
   }
 
-  /** Destroys the socket, so that the client reconnects to the next server in the same session. */
+  /** Makes the client reconnect to the next server, in the same session. */
   drop(reason: string): void {
     dropSocket(this.client, reason);
   }
 
-  /**
-   * Whether the connection attempt has lasted over `limit` ms. The library has no timeout for the session handshake.
-   */
+  /** The library has no timeout for the session handshake. */
   connectingFor(limit: number): boolean {
     const connecting = phaseOf(this.client) === 'connecting';
     // The user's client may have begun its attempt a moment before the store got it.
     return !this.connected && connecting && performance.now() - Math.max(this.#since, this.#createdAt) > limit;
   }
 
-  /** Removes the listeners and, if the store owns the client, closes the session on the server. */
   async close(reason: LockError): Promise<void> {
     const connected = this.connected;
     this.#end(reason);
@@ -197,9 +185,7 @@ export class ZookeeperConnection {
   }
 }
 
-/** Lets any number of callers wait for the next `change` event. */
 export class Changes extends EventEmitter {
-  /** Resolves at the next change, and after `timeout` ms at the latest. */
   async next(timeout: number): Promise<void> {
     const end = new AbortController();
     const timer = systemClock.after(timeout, () => end.abort());
@@ -208,10 +194,6 @@ export class Changes extends EventEmitter {
   }
 }
 
-/**
- * Creates an unconnected client.
- * @throws LockOptionsError if the package cannot be loaded, or lacks a private member that the store needs
- */
 export async function ownClient(
   settings: Pick<ZookeeperSettings, 'connectionString' | 'sessionTimeout' | 'auth'>,
   library: OptionalPackage = installed,
@@ -231,7 +213,7 @@ export async function ownClient(
   return client;
 }
 
-/** Whether requests can be sent. A closing client still reports the connected state. */
+/** A closing client still reports the connected state. */
 export function isConnected(client: RawClient): boolean {
   return client.getState().code === CLIENT_STATE.connected && phaseOf(client) !== 'closing';
 }

@@ -19,19 +19,11 @@ import type { ZookeeperSettings } from './zookeeper-options.js';
 import type { ZookeeperRequests } from './zookeeper-requests.js';
 import { ZookeeperSessions, type ZookeeperSession } from './zookeeper-sessions.js';
 
-// Limits the retries when other processes delete nodes concurrently.
 const MAX_ATTEMPTS = 5;
 
 /**
- * The arguments for `check()` of a transaction. The transaction succeeds only while the lock's node exists, and that
- * node is never recreated. The client must have the same chroot as the store, and permission to read the lock's nodes.
- *
- * @example
- * ```ts
- * const [clause] = store.guardTxn(lock);
- * // The commit fails with NO_NODE if the lock was lost.
- * client.transaction().check(...clause).setData('/balance', Buffer.from('90')).commit((error) => …);
- * ```
+ * The arguments for `check()` of a transaction, which then succeeds only while the lock's node exists. The client must
+ * have the same chroot as the store, and permission to read the lock's nodes.
  */
 export type ZookeeperClause = readonly [path: string, version: -1];
 
@@ -77,7 +69,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
       const [entry, queue] = found ? [found] : ((await this.#entries.append(connection, request)) ?? []);
       if (!entry) continue;
       if (parseEntryName(entry.id).sequence === undefined) {
-        // Such an entry must never hold the key: a process that orders the queue by its numbers could overtake it.
+        // This entry must never hold the key, because a process that sorts by sequence numbers could overtake it.
         this.#keyNodes.exhausted(parent, entry.fence);
         await this.leave(request.owner);
         continue;
@@ -150,7 +142,7 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
     return toLockError(error, this.address);
   }
 
-  /** Returns the position of a new entry. If the caller does not wait and the key is held, removes the entry again. */
+  /** Returns the position of a new entry, or removes it if it is blocked and must not wait. */
   async #entered(
     requests: ZookeeperRequests,
     request: EntryRequest,
@@ -165,7 +157,6 @@ export class ZookeeperDialect implements QueueDialect<ZookeeperSession, Zookeepe
   }
 }
 
-/** Returns the entries that hold the key. */
 function holdersOf(queue: readonly EntryName[]): readonly EntryName[] {
   return queue.slice(0, holdersIn(queue.map(({ limit }) => limit)));
 }
@@ -183,7 +174,6 @@ async function positionOf(
   return { kind: 'behind', ahead, holder: await holderOf(requests, parent, queue) };
 }
 
-/** Returns the holder of the first entry, or `undefined` if it cannot be read. */
 async function holderOf(
   requests: ZookeeperRequests,
   parent: string,
@@ -193,7 +183,6 @@ async function holderOf(
   return holderIn(node?.data);
 }
 
-/** Returns the key of a queue, from the first entry that names it. */
 async function keyOf(requests: ZookeeperRequests, parent: string): Promise<string | undefined> {
   for (const name of await requests.children(parent)) {
     const { key } = parseEntryValue((await unlessGone(requests.data(`${parent}/${name}`)))?.data);
@@ -222,7 +211,7 @@ async function inspect(requests: ZookeeperRequests, parent: string): Promise<Sto
     const limit = Math.min(...entries.map((entry) => entry.limit));
     if (first) return limit === 1 ? { ...first, waiters } : { ...first, waiters, holders, limit };
     if (queue.length === 0) return undefined;
-    // The holders released the key in the meantime. Read the queue again for their successors.
+    // The holders have released the key in the meantime, so read their successors.
   }
   return undefined;
 }

@@ -9,10 +9,9 @@ import { entryValue, namePrefix, type EntryName } from './zookeeper-names.js';
 import { reserve } from './zookeeper-session-size.js';
 import type { ZookeeperSessions, SessionListener, ZookeeperSession } from './zookeeper-sessions.js';
 
-/** The delay before a holder watches its own node. Most locks are released sooner, and never need the watch. */
+/** The delay before a holder watches its own node. Most locks are released sooner. */
 const WATCH_DELAY_MS = 50;
 
-/** The node of a queue entry that this process created. */
 export interface EntryNode extends Entry {
   readonly owner: string;
   readonly parent: string;
@@ -28,22 +27,18 @@ type Appended = readonly [EntryNode, readonly EntryName[]];
 class ZookeeperEntryState extends EntryState {
   constructor(
     readonly key: string,
-    /**
-     * `undefined` if the create got no reply or the node was not found. Only the queue then shows whether it exists.
-     */
+    /** If `undefined`, only the queue shows whether the node exists. */
     public node: EntryNode | undefined,
-    /** Gives the entry's room in its session back. See {@link reserve}. */
+    /** The function that {@link reserve} has returned. */
     readonly free: () => void,
   ) {
     super();
   }
 }
 
-/**
- * Creates, finds, watches and removes the queue entries of this process, including those whose creation is unconfirmed.
- */
+/** Creates, finds, watches and removes the queue entries of this process. */
 export class ZookeeperEntries implements SessionListener {
-  /** The states of the entries, by owner. Each is kept until its entry is known to be gone. */
+  /** The states by owner, each kept until its entry is known to be gone. */
   readonly #states = new Map<string, ZookeeperEntryState>();
   readonly #unwatched: EntryNode[] = [];
 
@@ -54,12 +49,11 @@ export class ZookeeperEntries implements SessionListener {
     sessions.listener = this;
   }
 
-  /** Returns the node of the owner's entry, if it is known. */
   nodeOf(owner: string): EntryNode | undefined {
     return this.#states.get(owner)?.node;
   }
 
-  /** Finds the owner's existing entry in this session, and removes any other entries of that owner. */
+  /** Finds the owner's entry in this session, and removes the owner's other entries. */
   async find(session: ZookeeperSession, { key, owner }: EntryRequest): Promise<EntryNode | undefined> {
     const state = this.#states.get(owner);
     if (!state) return undefined;
@@ -84,18 +78,17 @@ export class ZookeeperEntries implements SessionListener {
   }
 
   /**
-   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node was deleted in the
-   * meantime.
+   * Appends an entry and reads the queue in one round trip. Returns `undefined` if the key's node is missing.
    *
-   * The read follows the create on the same connection, so it includes every earlier entry. It may also include an
-   * entry that has since been deleted, which the watch on that entry then detects.
+   * The read follows the create on the same connection, so it includes every earlier entry. The watch detects one that
+   * has since been deleted.
    */
   async append(connection: ZookeeperConnection, request: EntryRequest): Promise<Appended | undefined> {
     const { key, owner, label } = request;
     const parent = this.keyNodes.pathOf(key);
     const { requests } = connection;
     const prefix = `${parent}/${namePrefix(request)}`;
-    // Registered before the request is sent, because the node may exist even if no reply arrives.
+    // Registered first, because the node may exist even if no reply arrives.
     const state = new ZookeeperEntryState(key, undefined, reserve(connection, prefix));
     this.#states.set(owner, state);
     const [made, appended, listed] = await Promise.allSettled([
@@ -116,7 +109,7 @@ export class ZookeeperEntries implements SessionListener {
     const node = this.#node(parent, path.slice(path.lastIndexOf('/') + 1), owner, connection.sessionId);
     node.fence = stat.czxid.readBigInt64BE();
     state.node = node;
-    // The state may have been removed while the request was in flight.
+    // The state may have been removed during the request.
     this.#states.set(owner, state);
     if (listed.status === 'rejected') throw listed.reason;
     this.#watchLater(node);
@@ -138,23 +131,16 @@ export class ZookeeperEntries implements SessionListener {
     return false;
   }
 
-  /**
-   * Removes the owner's entry.
-   * @returns whether there was one. Rejects if the outcome is unknown; the removal is then retried at the next
-   *   keep-alive.
-   */
+  /** If this rejects, the removal is retried at the next keep-alive. */
   async leave(owner: string): Promise<boolean> {
     const state = this.#states.get(owner);
-    // No request was ever sent for this owner.
     if (state === undefined) return false;
     const existed = await state.remove(() => this.#remove(state, owner));
     this.#forget(owner, state);
     return existed;
   }
 
-  /**
-   * Marks the entries of lost holds for removal. The server may have kept the session, and they must not block others.
-   */
+  /** The server may have kept the session, so the entries of lost holds must be removed. */
   sessionEnded(holds: readonly EntryHold[]): void {
     for (const { owner } of holds) {
       const state = this.#states.get(owner);
@@ -169,14 +155,12 @@ export class ZookeeperEntries implements SessionListener {
     }
   }
 
-  /** Removes all entries from a session that stays open. */
   async removeAll({ requests }: ZookeeperConnection): Promise<void> {
     const states = [...this.#states.values()];
     for (const state of states) state.leaving = true;
     await Promise.allSettled(states.map(async ({ node, free }) => node && requests.remove(node.path).then(free)));
   }
 
-  /** Drops the state of an entry that is known to be gone. */
   #forget(owner: string, state: ZookeeperEntryState): void {
     state.free();
     if (this.#states.get(owner) === state) this.#states.delete(owner);
@@ -188,7 +172,7 @@ export class ZookeeperEntries implements SessionListener {
     return node;
   }
 
-  /** Reads and watches the node again. If it was deleted externally, its holder loses the lock. */
+  /** Watches the node again. If it was deleted externally, its holder loses the lock. */
   #check(node: EntryNode): void {
     const state = this.#states.get(node.owner);
     const connection = this.sessions.current?.connection;

@@ -13,7 +13,6 @@ export const ZK = {
   authFailed: -115,
 } as const;
 
-// Errors that a retry cannot fix until the configuration changes.
 const PERMANENT: readonly number[] = [ZK.noAuth, ZK.invalidAcl, ZK.authFailed, ZK.unimplemented, ZK.badArguments];
 
 const HINTS: Readonly<Record<number, string>> = {
@@ -22,7 +21,7 @@ const HINTS: Readonly<Record<number, string>> = {
   [ZK.invalidAcl]: ' (a creator ACL needs an authenticated client: set the auth option)',
 };
 
-/** Codes above this are system or connection errors, which leave the outcome of a request unknown. */
+/** Codes above this are system or connection errors, which leave a request's outcome unknown. */
 const API_ERROR = -100;
 
 export function codeOf(error: unknown): number | undefined {
@@ -30,13 +29,11 @@ export function codeOf(error: unknown): number | undefined {
   return typeof code === 'number' ? code : undefined;
 }
 
-/** Whether the request that failed with `error` may have been applied, or may still be. */
 export function isUnknown(error: unknown): boolean {
   const code = codeOf(error);
   return code === undefined || code > API_ERROR;
 }
 
-/** Returns the result of a request, or `otherwise` if its node does not exist. */
 export async function unlessGone<T, F = undefined>(request: Promise<T>, otherwise?: F): Promise<T | F> {
   try {
     return await request;

@@ -6,7 +6,6 @@ import { codeOf, unlessGone, ZK } from './zookeeper-errors.js';
 import { isKeyNode, keyNode } from './zookeeper-names.js';
 import { MODE, type ZookeeperRequests } from './zookeeper-requests.js';
 
-// The nodes of this many recently used keys are kept, so that they need not be recreated.
 const MAX_KEPT_NODES = 1_000;
 
 /**
@@ -17,7 +16,7 @@ const MAX_KEPT_NODES = 1_000;
 export class KeyNodes {
   /** The nodes that are believed to exist, least recently used first. */
   readonly #known = new Set<string>();
-  /** The nodes whose sequence counter has run out, each with a zxid at which that was so. */
+  /** The nodes whose sequence counter has run out, each with the zxid at which that was seen. */
   readonly #exhausted = new Map<string, bigint>();
 
   constructor(private readonly root: string) {}
@@ -26,15 +25,12 @@ export class KeyNodes {
     return `${this.root}/${keyNode(key)}`;
   }
 
-  /** Returns the paths of all existing key nodes. The root's other children, such as another root, are no queues. */
+  /** The root can have other children, such as another root. */
   async all(requests: ZookeeperRequests): Promise<string[]> {
     return (await requests.children(this.root)).filter(isKeyNode).map((name) => `${this.root}/${name}`);
   }
 
-  /**
-   * Creates the root below the chroot. Then creates and removes an entry, to check the permissions and the server's
-   * version.
-   */
+  /** Creates the root, and probes the permissions and the server's version with an entry. */
   async open(connection: ZookeeperConnection): Promise<void> {
     await this.#makeRoot(connection);
     const probe = `${this.root}/probe-${randomBytes(8).toString('hex')}-`;
@@ -42,15 +38,11 @@ export class KeyNodes {
     await connection.requests.remove(`${this.root}/${posix.basename(path)}`);
   }
 
-  /** Creates the node, unless it is believed to exist. */
   async make(path: string, { requests }: ZookeeperConnection): Promise<void> {
     if (!this.#known.has(path)) await requests.create(path, MODE.container);
   }
 
-  /**
-   * Handles a key node that turned out to be missing, and recreates the root if necessary.
-   * @param failure the error from creating the node, if any. It is rethrown unless a retry can succeed.
-   */
+  /** Handles a missing key node. `failure`, the error from creating it, is rethrown unless a retry can succeed. */
   async missing(path: string, connection: ZookeeperConnection, failure: unknown): Promise<void> {
     this.#known.delete(path);
     if (failure === undefined || codeOf(failure) === ZK.nodeExists) return;
@@ -58,21 +50,20 @@ export class KeyNodes {
     await this.#makeRoot(connection);
   }
 
-  /** Records that the node had no sequence number left for the entry that was created at `zxid`. */
   exhausted(path: string, zxid: bigint): void {
     this.#exhausted.set(path, zxid);
   }
 
   /**
-   * Returns whether the node's queue may be joined. Only a new node has a new counter, so an exhausted one is deleted,
-   * which the server allows once its queue is empty. Until then, further entries would only keep it from emptying.
+   * Returns whether the queue may be joined. Only a new node has a new counter, so an exhausted one is deleted. That
+   * needs an empty queue, which further entries would prevent.
    */
   async admits(path: string, { requests }: ZookeeperConnection): Promise<boolean> {
     const zxid = this.#exhausted.get(path);
     if (zxid === undefined) return true;
     const node = await unlessGone(requests.data(path));
     try {
-      // A younger node is the replacement by another process.
+      // Another process may already have replaced the node.
       if (node && node.stat.czxid.readBigInt64BE() < zxid) await requests.remove(path);
     } catch (error) {
       if (codeOf(error) === ZK.notEmpty) return false;
@@ -83,14 +74,13 @@ export class KeyNodes {
     return true;
   }
 
-  /** Marks a node as recently used, and deletes the least recently used one if there are too many. */
   used(path: string, { connected, requests }: ZookeeperConnection): void {
     this.#known.delete(path);
     this.#known.add(path);
     const [oldest] = this.#known;
     if (this.#known.size <= MAX_KEPT_NODES || oldest === undefined) return;
     this.#known.delete(oldest);
-    // Best effort. A process that is about to enter this queue recreates the node.
+    // A process that is about to enter this queue recreates the node.
     if (connected) requests.remove(oldest).catch(() => undefined);
   }
 

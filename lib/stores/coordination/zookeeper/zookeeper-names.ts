@@ -3,28 +3,26 @@ import type { EntryRequest } from '../queue-dialect.js';
 import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /**
- * The first sequence number that gives an entry no place in its queue. The server's counter sticks at 2^31 - 1: it then
- * repeats that number, and gives negative ones to concurrent requests.
+ * The first unusable sequence number. The server's counter sticks at 2^31 - 1: it then repeats that number, and gives
+ * negative ones to concurrent requests.
  * @see `PrepRequestProcessor.pRequest2TxnCreate()` and `DataTree.createNode()` in ZooKeeper
  */
 const SEQUENCE_END = 2_147_000_000;
 
 /**
- * A parsed entry name: `OWNER-SEQUENCE`, or `OWNER-LIMIT-SEQUENCE` for a shared lock. The owner is part of the name, so
- * that the node can be found after a create whose reply was lost.
- *
- * A name of any other form, such as one of a later release, is an exclusive entry whose owner is the whole name.
+ * A parsed entry name: `OWNER-SEQUENCE`, or `OWNER-LIMIT-SEQUENCE` for a shared lock. The owner identifies the node
+ * after a lost reply. Any other name, such as one of a later release, is an exclusive entry.
  */
 export interface EntryName {
   readonly name: string;
   readonly owner: string;
-  /** The maximum number of holders, including this one. In the name, 0 means unlimited. */
+  /** The maximum number of holders. In the name, 0 means unlimited. */
   readonly limit: number;
   /** `undefined` if the name does not tell the entry's place in the queue. */
   readonly sequence: number | undefined;
 }
 
-/** Returns the node name of a key: its SHA-256 in 43 base64url characters, so that any key is a valid name. */
+/** Hashes the key, so that any key is a valid node name. */
 export function keyNode(key: string): string {
   return hash('sha256', key, 'base64url');
 }
@@ -33,7 +31,6 @@ export function isKeyNode(name: string): boolean {
   return /^[\w-]{43}$/.test(name);
 }
 
-/** Serializes an entry's data, which is read by operators and by `inspect()`. */
 export function entryValue(label: string, key: string): Buffer {
   return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_STORED_KEY_LENGTH) }));
 }
@@ -46,7 +43,7 @@ export function parseEntryName(name: string): EntryName {
   return { name, owner, limit: Number(limit) || Infinity, sequence };
 }
 
-/** Returns the name prefix of a new entry. The server appends the sequence number. */
+/** The server appends the sequence number. */
 export function namePrefix({ owner, mode: { limit } }: Pick<EntryRequest, 'owner' | 'mode'>): string {
   return limit === 1 ? `${owner}-` : `${owner}-${Number.isFinite(limit) ? limit : 0}-`;
 }

@@ -7,7 +7,7 @@ import { codeOf, isUnknown, unlessGone, ZK } from './zookeeper-errors.js';
 import { parseEntryName, type EntryName } from './zookeeper-names.js';
 import type { ZookeeperSettings } from './zookeeper-options.js';
 
-/** Node creation modes. The server deletes a container after its last child is deleted. */
+/** The server deletes a container after its last child. */
 export const MODE = { persistent: 0, ephemeralSequential: 3, container: 4 } as const;
 
 export interface NodeData {
@@ -16,8 +16,8 @@ export interface NodeData {
 }
 
 /**
- * Sends a client's requests immediately and in call order, each with a timeout. The caller must ensure that the client
- * is connected. A disconnected client queues requests indefinitely, and later sends them ahead of its credentials.
+ * Sends requests in call order, each with a timeout. The client must be connected: otherwise it queues requests
+ * indefinitely, and later sends them ahead of its credentials.
  */
 export class ZookeeperRequests {
   readonly #client: RawClient;
@@ -34,7 +34,7 @@ export class ZookeeperRequests {
     this.#appending = returningStats(this.#client);
   }
 
-  /** Appends an entry to a queue. The returned path may or may not include the chroot. */
+  /** The returned path may or may not include the chroot. */
   async append(prefix: string, data: Buffer): Promise<Created> {
     const created = await this.#send<unknown>((done) =>
       this.#appending.create(prefix, data, this.settings.acl, MODE.ephemeralSequential, done),
@@ -50,10 +50,7 @@ export class ZookeeperRequests {
     return this.#send((done) => client.create(path, Buffer.alloc(0), this.settings.acl, mode, done));
   }
 
-  /**
-   * Reads the queue under a key's node, in arrival order. The server may lag behind the leader, but not behind what
-   * this client has seen.
-   */
+  /** Reads a queue in arrival order. The server may lag behind the leader, but not behind this client. */
   async queue(parent: string): Promise<EntryName[]> {
     const entries = (await this.children(parent)).map(parseEntryName);
     if (entries.every(hasSequence)) return entries.sort((a, b) => a.sequence - b.sequence);
@@ -75,15 +72,13 @@ export class ZookeeperRequests {
     throw this.#malformedReply('getChildren()', show(names));
   }
 
-  /**
-   * Reads the up-to-date queue. The preceding write makes a lagging server catch up, which matters after a reconnect.
-   */
+  /** The preceding write makes a lagging server catch up, which matters after a reconnect. */
   async freshQueue(parent: string): Promise<EntryName[]> {
     const [, queue] = await Promise.all([this.barrier(), this.queue(parent)]);
     return queue;
   }
 
-  /** Reads a node. exists() is avoided, because on a deleted node it leaves a watch that never fires. */
+  /** Avoids exists(), which on a deleted node leaves a watch that never fires. */
   async data(path: string, watcher?: () => void): Promise<NodeData> {
     const node = await this.#send<NodeData>((done) =>
       this.#client.getData(path, watcher, (error, data, stat) => done(error, { data, stat })),
@@ -92,23 +87,21 @@ export class ZookeeperRequests {
     throw this.#malformedReply('getData()', `the stat ${show(node.stat)}`);
   }
 
-  /** Deletes a node, and returns whether it existed. */
   async remove(path: string): Promise<boolean> {
     const removed = this.#send<true>((done) => this.#client.remove(path, -1, (error) => done(error, true)));
     return unlessGone(removed, false);
   }
 
   /**
-   * Sends a no-op write. It passes through the leader and a quorum, so its reply proves that the leader considers the
-   * session alive, and later reads on this connection are at least as recent. `sync` guarantees less, and the library
-   * does not offer it.
+   * Sends a no-op write, which passes through the leader and a quorum. Its reply proves that the session is alive, and
+   * that later reads are at least as recent. `sync` guarantees less, and the library lacks it.
    */
   async barrier(timeout = this.settings.commandTimeout): Promise<void> {
     try {
       const check = this.#client.transaction().check('/', -1);
       await this.#send<unknown>((done) => check.commit((error) => done(error, undefined)), timeout);
     } catch (error) {
-      // A rejected write has also passed through the leader, so it serves as a barrier.
+      // A rejected write has also passed through the leader.
       if (isUnknown(error) || codeOf(error) === ZK.sessionExpired) throw error;
     }
   }

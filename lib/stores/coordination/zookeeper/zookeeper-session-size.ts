@@ -2,22 +2,19 @@ import { LockStoreError } from '../../../core/errors/index.js';
 import type { ZookeeperConnection } from './zookeeper-client.js';
 import type { RawClient } from './zookeeper-driver.js';
 
-/** Below the default of `jute.maxbuffer`, 1 MB, and with room for the other nodes of an application's client. */
+/** Below the default `jute.maxbuffer` of 1 MB, with room for the application's own nodes. */
 const MAX_BYTES = 900_000;
 
-/** The server writes a path with a length of 4 bytes, and has appended a sequence number of up to 11 characters. */
+/** The path's length field, and its sequence number. */
 const BYTES_PER_PATH = 4 + 11;
 
 /** By client, because several stores can share its session. */
 const sizes = new WeakMap<RawClient, { readonly sessionId: string; bytes: number }>();
 
 /**
- * Counts an ephemeral node towards its session's size. A session ends with one transaction that lists the paths of all
- * its nodes. The leader writes it at any size, but no server can read one that is too large, even after a restart.
- *
- * @param prefix the node's path without the chroot and the sequence number
- * @returns a function to call when the node is known not to exist. Further calls do nothing.
- * @throws LockStoreError if the session has no room for the node
+ * Counts an ephemeral node towards its session's size, and returns an idempotent function that undoes it. A session
+ * ends with one transaction that lists all its nodes. The leader writes it at any size, but no server can read one that
+ * is too large, even after a restart.
  * @see `CloseSessionTxn` in ZooKeeper
  */
 export function reserve({ client, sessionId, chroot, address }: ZookeeperConnection, prefix: string): () => void {

@@ -16,10 +16,7 @@ import {
 import { codeOf, toLockError, ZK } from './zookeeper-errors.js';
 import { mayHaveSecret, type ZookeeperSettings } from './zookeeper-options.js';
 
-/**
- * Fractions of the session timeout: the keep-alive interval, the timeout of a keep-alive, and the timeout of a
- * handshake.
- */
+/** These three are fractions of the session timeout. */
 const KEEP_ALIVE_INTERVAL = 1 / 6;
 const KEEP_ALIVE_TIMEOUT = 1 / 3;
 const HANDSHAKE_TIMEOUT = 1 / 6;
@@ -28,27 +25,22 @@ const HANDSHAKE_TIMEOUT = 1 / 6;
 const FIRST_HANDSHAKE_TIMEOUT = 1 / 3;
 const HANDSHAKE_POLL_MS = 50;
 
-/**
- * A follower reports its sessions to the leader twice per tick, so a report has been sent after this fraction of a
- * tick.
- */
+/** A follower reports its sessions to the leader twice per tick. */
 const REPORT_DELAY_TICKS = 0.55;
 const DEFAULT_TICK_MS = 3_000;
 
 const READ_RETRY_DELAY_MS = 20;
 
 export interface SessionListener {
-  /** Called with the session's holds when it has ended or is presumed expired. */
+  /** Called when the session has ended or is presumed expired. */
   sessionEnded(holds: readonly EntryHold[]): void;
-  /** Called after each successful keep-alive. */
   sessionAlive(): void;
 }
 
-/** The sessions of a store: one at a time, each with its client. An expired session needs a new client. */
+/** The sessions of a store, one at a time. */
 export class ZookeeperSessions {
   readonly address: string;
   listener!: SessionListener;
-  /** Set in open(). */
   #keeper!: SessionKeeper;
   #connecting: Promise<SessionKeeper> | undefined;
   #closed: LockStoreError | undefined;
@@ -63,7 +55,6 @@ export class ZookeeperSessions {
     return this.#keeper.current;
   }
 
-  /** Connects and runs `probe`. Closes the connection if either fails. */
   async open(probe: Using<void>, { signal, onRetry }: Opening): Promise<void> {
     if (this.settings.client) checkInternals(this.settings.client);
     const keeper = await this.#connect();
@@ -82,20 +73,18 @@ export class ZookeeperSessions {
     }
   }
 
-  /** Returns a live session. */
   async get(): Promise<ZookeeperSession> {
     const keeper = await this.#present();
     return keeper.session(this.settings.commandTimeout);
   }
 
-  /** Waits until the connection of `session`, or else the current one, is connected. */
   async ready(session?: ZookeeperSession): Promise<ZookeeperConnection> {
     const { connection } = session ?? (await this.#present());
     await connection.ready();
     return connection;
   }
 
-  /** Runs a read, and retries it after a connection loss until `commandTimeout` has passed. */
+  /** Retries a read after a connection loss, until `commandTimeout` has passed. */
   async reading<T>(session: ZookeeperSession | undefined, read: Using<T>): Promise<T> {
     const end = performance.now() + this.settings.commandTimeout;
     for (;;) {
@@ -105,13 +94,12 @@ export class ZookeeperSessions {
       } catch (error) {
         if (codeOf(error) !== ZK.connectionLoss || performance.now() > end) throw error;
       }
-      // The client can fail requests immediately while it still reports being connected. The delay lets it notice the
-      // disconnect.
+      // The client can fail requests at once while it still reports being connected.
       await sleep(systemClock, READ_RETRY_DELAY_MS);
     }
   }
 
-  /** @param cleanUp removes the store's nodes if the session belongs to the user's client and stays open */
+  /** `cleanUp` removes the store's nodes from the session of the user's client, which stays open. */
   async close(reason: LockStoreError, cleanUp: Using<void>): Promise<void> {
     this.#closed = reason;
     await this.#connecting?.catch(() => undefined);
@@ -159,24 +147,22 @@ export class ZookeeperSession extends LiveSession {
 /**
  * Keeps a connection's session alive, and tracks until when it is certainly valid.
  *
- * The library ignores the replies to its pings, and a follower keeps serving reads for seconds after losing the leader,
- * which is the server that expires sessions. A keep-alive is therefore a write, and counts only once the leader must
- * know about it. Followers report their sessions twice per tick, on the same connection that carries writes. When a
- * write sent half a tick later is confirmed, the report has been sent; after one more write, it has been received. Each
- * round is thus two writes, and proves that the session was alive when the previous round began.
+ * The library ignores the replies to its pings, and a follower serves reads for seconds after losing the leader, which
+ * expires sessions. A keep-alive is therefore a write. Followers report their sessions twice per tick, on the
+ * connection that carries writes. When a write sent half a tick later is confirmed, the report has been sent; after one
+ * more write, it has been received. Each round is thus two writes, and proves that the session was alive when the
+ * previous round began.
  *
- * A handshake restarts the session timeout on the leader at once, but involves no quorum: a deposed leader accepts
- * handshakes until `syncLimit` has passed. It therefore counts only when a write on the same connection is confirmed.
+ * A handshake restarts the session timeout too, but a deposed leader accepts handshakes until `syncLimit` has passed.
+ * It therefore counts only when a write on the same connection is confirmed.
  */
 class SessionKeeper implements ConnectionListener {
-  /** The current session, or the last one if it has ended. */
   current: ZookeeperSession | undefined;
   #certainUntil = Infinity;
-  /** The number of successful connections, used to detect a reconnect. */
+  /** Counts the connections, to detect a reconnect. */
   #connections = 0;
   /** The send time of the keep-alive that the next round will confirm. */
   #unproven = -Infinity;
-  /** The number of connection attempts that have been abandoned because the server was silent. */
   #skippedServers = 0;
   #next: Timer | undefined;
   readonly #changes = new Changes().setMaxListeners(0);
@@ -212,8 +198,8 @@ class SessionKeeper implements ConnectionListener {
   }
 
   /**
-   * Returns the delay of the next round, in ms, when a request that was sent at `sentAt` has just been confirmed. The
-   * time for the report counts from now, because the server may have received the request only a moment ago.
+   * Returns the delay of the next round. The follower's report counts from now and not from `sentAt`, because the
+   * server may have received the request only a moment ago.
    */
   #delayAfter(sentAt: number): number {
     // By default, a session lasts at least two ticks.
@@ -224,7 +210,7 @@ class SessionKeeper implements ConnectionListener {
     return this.current?.alive ? Math.max(reported, due) : reported;
   }
 
-  /** @param handshake in the first round on a connection, the time at which its handshake began */
+  /** `handshake` is when the handshake began, in the first round on a connection. */
   async #round(handshake = -Infinity): Promise<void> {
     const { connection } = this;
     const number = this.#connections;
@@ -237,7 +223,7 @@ class SessionKeeper implements ConnectionListener {
       if (!here()) return;
       this.#extend(handshake);
       this.#unproven = start;
-      // Scheduled before the second write, because a turn of the event loop can take seconds in a busy process.
+      // Scheduled first, because the second write can take seconds in a busy process.
       this.#schedule(this.#delayAfter(start), () => void this.#round());
       await connection.requests.barrier(connection.sessionTimeout * KEEP_ALIVE_TIMEOUT);
       if (!here()) return;
@@ -268,9 +254,9 @@ class SessionKeeper implements ConnectionListener {
   }
 
   /**
-   * The time that a server has to accept the session, in ms. A start-up must get past every silent server within
-   * `connectTimeout`. A working ensemble has only a minority of them, so any further server is merely slow. An existing
-   * session always waits for a slow server, because skipping one after the other would lose its locks.
+   * A start-up must get past every silent server within `connectTimeout`. A working ensemble has only a minority of
+   * them, so any further server is merely slow. An existing session always waits for a slow server, because skipping
+   * one after the other would lose its locks.
    */
   get #handshakeTimeout(): number {
     const { sessionTimeout, address } = this.connection;
@@ -287,7 +273,7 @@ class SessionKeeper implements ConnectionListener {
     this.#next = systemClock.after(delay, then);
   }
 
-  /** @param start a time at which the session was alive; `-Infinity` if none is known */
+  /** `start` is a time at which the session was alive. */
   #extend(start: number): void {
     const validUntil = leaseDeadline(start, this.connection.sessionTimeout);
     if (validUntil <= performance.now()) return;

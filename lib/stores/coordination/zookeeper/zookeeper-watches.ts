@@ -7,18 +7,15 @@ interface Watch {
 }
 
 /**
- * Manages node watches. The client cannot remove a watcher, so all listeners of a path share one, which stays
- * registered until it fires. Every entry is eventually deleted, so watchers do not accumulate.
+ * The client cannot remove a watcher, so all listeners of a path share one until it fires. Every entry is eventually
+ * deleted, so watchers do not accumulate.
  */
 export class ZookeeperWatches {
   readonly #watches = new Map<string, Watch>();
 
   constructor(private readonly requests: ZookeeperRequests) {}
 
-  /**
-   * Reads a node, and calls `notify` once when it changes or is deleted. Returns the node and a function that stops the
-   * watch.
-   */
+  /** Reads a node, and calls `notify` once when it changes or is deleted. */
   async read(path: string, notify: () => void): Promise<{ readonly stop: () => void; readonly node: NodeData }> {
     const watch = this.#watches.get(path) ?? this.#add(path);
     watch.listeners.add(notify);
@@ -33,7 +30,7 @@ export class ZookeeperWatches {
     }
   }
 
-  /** Wakes all waiters when the session ends, so that they poll again. */
+  /** Wakes all waiters, so that they poll again. */
   end(): void {
     for (const { watcher } of [...this.#watches.values()]) watcher();
   }
