@@ -1,4 +1,4 @@
-// What an operator does with a durable job. Any process with the store can, whether or not it runs the job.
+// An operator's actions on a durable job. They work in any process that has the store.
 import type { Backend } from '../core/engine/backend/backend.js';
 import { canonicalKey, checkKey } from '../core/keys/index.js';
 import { optionError } from '../core/options/index.js';
@@ -19,29 +19,29 @@ export interface FailedTick {
   readonly reason: 'failed' | 'expired';
   /** The number of runs that have started. */
   readonly attempts: number;
-  /** The instance of the last run or, without one, the instance that has dropped the tick. */
+  /** The instance of the last run, or else the one that dropped the tick. */
   readonly instance: string;
-  /** The message of the last error, on one line. It has at most 300 characters, and on MySQL about half as many. */
+  /** The last error's message, on one line of up to 300 characters (about 150 on MySQL). */
   readonly error: string | undefined;
   /** Set from `rerunJob()` until that run has ended. */
   readonly rerun: 'requested' | 'running' | undefined;
 }
 
-/** What needs an operator's attention in a durable job. */
+/** The pause and the failed ticks of a durable job. */
 export interface JobStatus {
   readonly key: string;
   /** The name of the store in the module. */
   readonly store: string;
   /** When the job was paused, in milliseconds since the epoch, or `undefined` if it is not. */
   readonly pausedAt: number | undefined;
-  /** Oldest first. A job keeps up to 50, each for 30 days. */
+  /** The failed ticks, oldest first: up to 50, each for 30 days. */
   readonly failedTicks: readonly FailedTick[];
 }
 
 /** Each job can take 50 requests at once. */
 const JOBS_AT_ONCE = 20;
 
-/** One durable job in its store. Each request is made once, and its failure is a `LockUnavailableError`. */
+/** One durable job. Failed requests are not retried. */
 export class OperatedJob {
   readonly #store: JobStore;
   readonly #controls: JobControls;
@@ -55,11 +55,7 @@ export class OperatedJob {
     this.#controls = new JobControls(this.#store);
   }
 
-  /**
-   * Finds a job by its cursor, so that a mistyped key or a plain job is not paused in vain.
-   *
-   * @throws LockOptionsError unless exactly one store has it
-   */
+  /** Finds a job by its cursor, so that a mistyped key or a plain job is not paused in vain. */
   static async find(
     runtime: LockRuntime,
     givenKey: string,
@@ -95,7 +91,6 @@ export class OperatedJob {
     await this.#signal();
   }
 
-  /** @throws LockOptionsError if the tick is not listed */
   async rerun(tick: number, callSite: string): Promise<void> {
     for (let listed; (listed = await this.#controls.find(tick));) {
       if (listed.value.rerun !== undefined) return this.#controls.recount().then(() => this.#signal());
@@ -107,7 +102,7 @@ export class OperatedJob {
     );
   }
 
-  /** If another request replaces it first, that one stands for both. */
+  /** A concurrent signal that wins the write stands for both. */
   async #signal(): Promise<void> {
     await this.#store.replace(LAST_REQUEST, await this.#store.read(LAST_REQUEST), {});
   }
@@ -120,7 +115,6 @@ export class OperatedJob {
   }
 }
 
-/** Returns the jobs that are paused or have failed ticks, by key. */
 export async function listJobs(
   runtime: LockRuntime,
   {
@@ -142,7 +136,6 @@ export async function listJobs(
     .slice(0, limit);
 }
 
-/** Returns the store that `options` names, or else all that can have durable jobs. */
 function backendsOf(
   runtime: LockRuntime,
   options: { readonly store?: string } | undefined,

@@ -15,19 +15,16 @@ import type { DurableSettings, JobSettings } from './claims/job-settings.js';
 import type { CronJobLike } from './timetable/cron-internals.js';
 import { cronTick, cronTimetable, tickAt, type Due } from './timetable/tick.js';
 
-/** Options common to both job decorators. On a method that has both, they can be set on either one. */
+/** The options of both job decorators. On a method that has both, set them on either one. */
 export interface JobOptions {
   /**
-   * The job's key, which one of its decorators must set. If a class is provided several times, distinguish its
-   * instances with a property, as in `'sync:<this.region>'`. An arrow function, which is called once, returns a key
-   * whose text only looks like the placeholder of another tool.
+   * The job's key, which one of its decorators must set. Every instance needs the same spelling, even of a UUID.
    *
-   * A property must have its final value after `onModuleInit()`. Ticks are claimed under the key as it is spelled, so
-   * every instance needs the same spelling, even of a UUID.
+   * If a class is provided several times, add a property that is final after `onModuleInit()`, as in
+   * `'sync:<this.region>'`. An arrow function, which is called once, returns a key whose text only looks like a
+   * placeholder.
    *
-   * Two jobs with `@OnOneInstance()` cannot share a key, so the start-up also fails if two classes inherit one. Jobs
-   * that have only `@WithoutOverlapping()` can, and then never run at the same time. A second application on the store
-   * needs other keys, or its own prefix or table.
+   * Jobs that have only `@WithoutOverlapping()` can share a key, and then never run at the same time.
    */
   readonly key?: string | (() => string);
   /** The name of the store, if the module has several. */
@@ -37,54 +34,45 @@ export interface JobOptions {
 /** Options for `@OnOneInstance()`. */
 export interface OnOneInstanceOptions extends JobOptions {
   /**
-   * The maximum clock skew between instances at which a tick still starts only once. Default: `'1m'`.
-   *
-   * A claim stays in the store for `maxDelay + maxClockSkew`, so that the slowest instance finds it, and for an
-   * `@Interval()` one period longer. The module's `ttl` and `wait` do not affect it.
+   * The maximum clock skew between instances at which a tick still starts only once. A claim lasts for `maxDelay +
+   * maxClockSkew`, and for an `@Interval()` one period longer. Default: `'1m'`.
    */
   readonly maxClockSkew?: Duration;
   /**
-   * How long after its scheduled time a tick may still start, after a pause or a store outage. At least 1 s. Default:
-   * `'1m'`.
+   * How late a tick may still start. At least 1 s. Default: `'1m'`. Without `catchUp`, an instance that was frozen runs
+   * only the latest tick. After an outage, a frequent job can start several ticks at once, in any order.
    *
-   * Without `catchUp`, an instance that wakes up from a pause runs only the most recent tick. During an outage, the
-   * instances retry each tick for this long, and then log a `LockUnavailableError`. A frequent job can therefore start
-   * several ticks at once, in any order, of which `@WithoutOverlapping()` may skip some.
+   * HTTP servers get a head start of 400 ms over workers and scripts, and of 800 ms over starting instances. A process
+   * without HTTP also leaves a durable job's backlog to them, for up to this long after its start.
    */
   readonly maxDelay?: Duration;
   /**
-   * How old a tick that no instance has run may be, and still run. Such ticks run one at a time, oldest first, as soon
-   * as an instance is up. At least 1 s. Default: a missed tick does not run.
-   *
-   * Ticks count from when an instance first has the option, including those that pass while the job is paused, stopped
-   * or `disabled`.
+   * How old a missed tick may be, and still run. Such ticks run one at a time, oldest first, including those that
+   * passed while the job was paused, stopped or `disabled`. At least 1 s. Default: a missed tick does not run.
    *
    * A rolling deploy can add or remove this option and `retries`: no tick runs twice, and one that an old instance runs
    * is not retried.
    */
   readonly catchUp?: Duration;
-  /** Whether only the latest runs of several ticks that wait, as for a report. It needs `catchUp`. Default: `false`. */
+  /** Whether only the latest of several waiting ticks runs. It needs `catchUp`. Default: `false`. */
   readonly coalesce?: boolean;
   /**
-   * How many more times a tick runs, on any instance, if it throws or its process dies. Work that the failed run has
-   * done is then done again, so make it idempotent by `currentTick().scheduledAt`. Default: 0.
-   *
-   * A tick whose success has reached the store never runs again, unless the store loses that write. With
-   * `catchUp`, a retry that has been due for longer than that is dropped.
+   * How many more times a tick runs, on any instance, if it throws or its process dies. A retry repeats the work of the
+   * failed run, so make that idempotent with `currentTick().scheduledAt`. Default: 0.
    */
   readonly retries?: number;
   /**
    * The time between a failure and its retry. Default: `'10s'`.
    *
-   * A function receives the attempt that has failed, from 1, and its error, which after a crash is a `LockLostError`.
-   * It returns the time, where any number counts as milliseconds, or `false` to end the retries early.
+   * A function receives the failed attempt, from 1, and its error, which after a crash is a `LockLostError`. It returns
+   * the time, where any number counts as milliseconds, or `false` to end the retries.
    */
   readonly retryDelay?: Duration | ((attempt: number, error: unknown) => Duration | false);
 }
 
 /** Options for `@WithoutOverlapping()`. */
 export interface WithoutOverlappingOptions extends JobOptions {
-  /** The lease time: how long a run blocks other runs after its process crashes. Default: the module's `ttl`. */
+  /** How long a run blocks other runs after its process crashes. Default: the module's `ttl`. */
   readonly ttl?: Duration;
   /** How long a run may block other runs. After that its `lock.signal` aborts. Default: no limit. */
   readonly maxHold?: Duration;
@@ -94,18 +82,13 @@ export interface WithoutOverlappingOptions extends JobOptions {
 export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<WithoutOverlappingOptions, 'key'> {
   /**
    * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
-   * current time. Default: the tick of the `@DispatchJobs()` method that makes the call.
+   * current time. Default: the tick of the calling `@DispatchJobs()` method.
    *
-   * `catchUp` needs a schedule, which a `Date` does not have. With `catchUp` or `retries`, a `CronJob` need not have
-   * fired yet: the call then runs what earlier ticks have left. Give it a `timeZone`, which cannot be checked here.
-   *
-   * The tick of a `CronJob` is its latest scheduled time, so a loop over many keys must end before it fires again.
-   * `cron` blocks the event loop for some milliseconds whenever one fires, so let thousands of keys share it.
+   * `catchUp` needs a `CronJob`. If that has not fired yet, a durable job runs only its backlog. Each firing blocks the
+   * event loop for some milliseconds, so let thousands of keys share one `CronJob`.
    */
   readonly tick?: CronJobLike | Date;
-  /**
-   * Whether to skip the tick while an earlier run is in progress. Required for `ttl` and `maxHold`. Default: `false`.
-   */
+  /** Whether to skip the tick during an earlier run. Required for `ttl` and `maxHold`. Default: `false`. */
   readonly withoutOverlapping?: boolean;
   /** The name of the job in metrics, such as `'report:<tenant>'`. */
   readonly template?: string;
@@ -145,11 +128,6 @@ const RUN_JOB_RULES = {
   template: rules.optional(rules.text("a string such as 'report:<tenant>'", /./s)),
 } satisfies RulesFor<RunJobOptions>;
 
-/**
- * Validates the arguments of `LockService.runJob()`.
- *
- * @throws LockKeyError, LockOptionsError for invalid input
- */
 export function readJobCall(givenKey: string, given: unknown): { job: JobSettings; tick: RunJobOptions['tick'] } {
   const callSite = 'runJob()';
   const key = checkKey(givenKey, callSite);
@@ -171,7 +149,6 @@ export function readJobCall(givenKey: string, given: unknown): { job: JobSetting
   );
 }
 
-/** @throws LockOptionsError if the option gives a plain job no tick */
 export function dueOf(job: JobSettings, tick: CronJobLike | Date): Due {
   if ('getTime' in tick) return { tick: tickAt(tick.getTime()) };
   const firedAt = tick.lastDate();
@@ -207,7 +184,7 @@ function checkedDelay(delayOf: RetryDelay, callSite: string): DurableSettings['r
   return (attempt, error, report) => {
     try {
       const delay = delayOf(attempt, error);
-      // Any number counts as milliseconds here: an error would reach no caller, and would replace the delay.
+      // Any number counts as milliseconds, because an error would reach no caller.
       return delay !== false && parseDuration(delay, { min: 0 }, 'retryDelay', callSite);
     } catch (cause) {
       const problem = 'the function retryDelay must return a duration or false, so this retry follows in 10 s';

@@ -6,12 +6,10 @@ import { optionError, type ResolvedLockOptions } from '../core/options/index.js'
 import { BEFORE_CHANGING_STORE } from '../utils/pages.js';
 import type { JobSettings } from './claims/job-settings.js';
 
-/** Whether a store can keep the progress of durable jobs. */
 export function keepsCursors(store: LockStore): boolean {
   return store.transfer !== undefined && !store.isVolatile;
 }
 
-/** @throws LockOptionsError if the store can forget which ticks of the job have run */
 export function requireJobSupport(
   { name, store }: { readonly name: string; readonly store: LockStore },
   { guarantee }: Pick<ResolvedLockOptions, 'guarantee'>,
@@ -39,10 +37,8 @@ export function requireJobSupport(
 const checkedStores = new WeakSet<Backend>();
 
 /**
- * Asks the server whether a crash would lose the progress of durable jobs. Returns `undefined` if it has been asked. If
- * it does not reply, the next call asks again.
- *
- * @throws LockOptionsError if it would, unless that is accepted
+ * Checks whether a crash of the server would lose the progress of durable jobs: once for each store, or again if the
+ * server did not reply.
  */
 export function checkDurability({ events }: LockEngine, backend: Backend): Promise<void> | undefined {
   if (checkedStores.has(backend)) return undefined;

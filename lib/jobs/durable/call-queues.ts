@@ -3,23 +3,23 @@ import type { Clock } from '../../utils/clock.js';
 import { Throttle } from '../../utils/throttle.js';
 import type { DurableCall } from './durable-call.js';
 
-/** Without a schedule, each call may have a body for its own tick, so it is kept as long as memory allows. */
+/** Without a schedule, each call may have its own callback, so many are kept. */
 const MAX_WAITING_DATES = 100;
 
-/** Thousands of jobs can be due at once. In batches, each has ended before the garbage collector has to move it. */
+/** Thousands of jobs can be due at once. In batches, their objects die before the garbage collector moves them. */
 const MAX_ANNOUNCING = 256;
-/** After this time, a call makes room, because only its part of a cluster may be down. */
+/** A slow call gives up its slot, because only its shard may be down. */
 const SLOW_ANNOUNCEMENT_MS = 250;
 
 interface Waiter {
   readonly call: DurableCall<unknown>;
-  /** Set once the call waits. `false` means that a later call has taken over. */
+  /** `false` means that a later call has taken over. */
   wake?: (hasTurn: boolean) => void;
 }
 
 /**
- * Lets the calls of one job take turns, so that a backlog has one caller in each process, and keeps its order. A call
- * that waits leaves its tick to the next one, so a run that hangs does not pile them up.
+ * Serializes the calls of each job, so that its backlog runs in order. A waiting call hands its tick to the next one,
+ * so that calls do not pile up behind a run that hangs.
  */
 export class CallQueues {
   readonly #queues = new Map<string, Waiter[]>();
@@ -79,7 +79,6 @@ function shorten(queue: Waiter[], maxWaiting: number): void {
   }
 }
 
-/** Returns the next call that reaches at least as far as the one at `index`. */
 function successorOf(queue: readonly Waiter[], index: number): Waiter | undefined {
   const horizon = queue[index]?.call.request.horizon ?? Infinity;
   return queue.find(({ call }, position) => position > index && call.request.horizon >= horizon);

@@ -6,33 +6,27 @@ import { sleep } from '../../utils/clock.js';
 import { LAST_REQUEST } from './control.js';
 
 export const CONTROL_POLL_MS = 2_000;
-/** Bounds the load when thousands of jobs have failed together. They take turns, except after a request. */
+/** Bounds the load when thousands of jobs have failed together. */
 const JOBS_PER_POLL = 100;
 
 interface Watched {
   readonly backend: Backend;
-  /** The latest tick that the application has asked for. */
   readonly horizon: number;
   readonly look: () => Promise<void>;
 }
 
 /**
- * Looks now and then at the jobs that are paused or have failed ticks, because an operator can resume or rerun those
- * between two ticks. Any other job costs neither a request nor memory.
+ * Polls the jobs that are paused or have failed ticks, because an operator can resume or rerun those between two ticks.
  */
 export class ControlWatch {
   readonly #jobs = new Map<string, Watched>();
-  /** The version of {@link LAST_REQUEST} that was last seen in each store. */
+  /** The last seen version of {@link LAST_REQUEST}. */
   readonly #lastRequests = new Map<Backend, string | undefined>();
   #isPolling = false;
 
   constructor(private readonly engine: LockEngine) {}
 
-  /**
-   * Has no effect if a request with a later horizon is watched.
-   *
-   * @param look runs in the async context of this call, as the job's body expects. `undefined` ends the watch
-   */
+  /** `look` runs in the async context of this call, as the job expects. `undefined` ends the watch. */
   set(backend: Backend, id: string, horizon: number, look: Watched['look'] | undefined): void {
     if (horizon < (this.#jobs.get(id)?.horizon ?? -Infinity)) return;
     if (look === undefined) return void this.#jobs.delete(id);
@@ -52,7 +46,7 @@ export class ControlWatch {
         .keys()
         .take(isAllDue ? Infinity : JOBS_PER_POLL)
         .toArray();
-      // A store that fails is reported by the next tick.
+      // The next tick reports a store failure.
       while (due.length > 0) await Promise.allSettled(due.splice(0, JOBS_PER_POLL).map((id) => this.#look(id)));
     }
     this.#isPolling = false;
@@ -61,7 +55,7 @@ export class ControlWatch {
   async #look(id: string): Promise<void> {
     const watched = this.#jobs.get(id);
     if (watched === undefined) return;
-    // To the end of the line.
+    // Moves the job to the end, so that all take turns.
     this.#jobs.delete(id);
     this.#jobs.set(id, watched);
     await watched.look();

@@ -1,11 +1,11 @@
-// What operators see and set of a durable job. Releases before 0.3.0 rewrite the cursor, so none of it is in there.
+// The pause and the failed ticks of a durable job. They are outside the cursor, which releases before 0.3.0 rewrite.
 import { inspect } from 'node:util';
 import { detailOf } from '../../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX } from '../../core/keys/index.js';
 import { printable } from '../../utils/printable.js';
 import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
 
-/** No job's key can start with a placeholder, so these prefixes match no claim and no cursor. */
+/** No job key starts with a placeholder, so these prefixes match no claim or cursor. */
 export const CONTROL_PREFIX = `${CLAIM_PREFIX}<control>:`;
 const FAILURE_PREFIX = `${CLAIM_PREFIX}<failure>:`;
 
@@ -17,33 +17,28 @@ const DAY_MS = 86_400_000;
 const RETENTION_MS = 30 * DAY_MS;
 const INDEFINITELY_MS = 100 * 365 * DAY_MS;
 
-/** The one value that an instance reads to learn whether an operator wants anything. Most jobs have none. */
+/** A summary of the job's pause and failures, so that an instance reads only one value. */
 export interface Control {
-  /** Since when the job is paused, in ms since the epoch. */
+  /** When the job was paused. */
   readonly paused?: number | undefined;
-  /** How many slots of the list of failures may be in use. */
+  /** The number of failure slots that may be in use. */
   readonly slots: number;
-  /** Set while one of them has a `rerun`. */
   readonly rerun?: true | undefined;
 }
 
-/** A tick that has not succeeded. */
 export interface Failure {
   readonly tick: number;
-  /** The number of its runs. */
   readonly attempt: number;
   readonly state: 'failed' | 'expired';
-  /** `running` also remains after a crash, which only the job's lock reveals. */
   readonly rerun?: 'requested' | 'running' | undefined;
   readonly instance: string;
-  /** Empty if the tick has never run. */
   readonly error: string;
 }
 
 export const needsAttention = (control: Control | undefined): control is Control =>
   control !== undefined && (control.paused !== undefined || control.slots > 0);
 
-/** Replaced after each resume or rerun of any job, so that an instance with thousands of them need not read each. */
+/** Replaced after each resume or rerun, so that an instance need not poll thousands of jobs. */
 export const LAST_REQUEST: Place<object> = {
   key: `${CLAIM_PREFIX}<request>`,
   encode: (fields) => encodeLabel(fields, ''),
@@ -79,7 +74,7 @@ export function failureOf(jobKey: string, slot: number): Place<Failure> {
   return { key: `${FAILURE_PREFIX}${canonicalKey(jobKey)}:${slot}`, ...FAILURE };
 }
 
-/** The latest attempt that was to be retried. It is listed if that retry expires, which can be noticed much later. */
+/** The last failure before a retry. It is listed if that retry expires, which can be noticed much later. */
 export function lastAttemptOf(jobKey: string): Place<Failure> {
   return { key: `${FAILURE_PREFIX}${canonicalKey(jobKey)}:retry`, ...FAILURE, ttl: () => 3 * RETENTION_MS };
 }
@@ -88,7 +83,7 @@ export function errorText(error: unknown): string {
   return bounded(error instanceof Error || Error.isError(error) ? detailOf(error) : inspect(error), MAX_ERROR_LENGTH);
 }
 
-/** PostgreSQL refuses a NUL, and half of a surrogate pair is no text. */
+/** PostgreSQL refuses a NUL, and the cut may split a surrogate pair. */
 function bounded(text: string, length: number): string {
   return printable(text.slice(0, length)).slice(0, length).toWellFormed();
 }

@@ -1,4 +1,3 @@
-// The stored progress of a durable job.
 import { canonicalKey, CLAIM_PREFIX } from '../../core/keys/index.js';
 import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
 
@@ -8,33 +7,34 @@ const CURSOR_SUFFIX = ':cursor';
 /** How long a cursor outlasts its next tick, after which its job counts as removed. */
 const RETENTION_MS = 365 * 24 * 3_600_000;
 
-/** All times are in ms since the epoch. */
+/** The stored progress of a durable job. Times are in ms since the epoch. */
 export interface Cursor {
-  /** The latest tick that has started or expired. No earlier one runs again. While `new`, when ticks begin. */
+  /**
+   * The latest tick that has started or expired. No earlier one runs again. While `new`, the time from which ticks
+   * count.
+   */
   readonly tick: number;
-  /** The number of runs of `tick` that have started. A tick that has expired without one is `failed`. */
+  /** The number of started runs of `tick`. A `failed` tick without one has expired. */
   readonly attempt: number;
   /** `running` also remains after a crash, which only the job's lock reveals. `failed`: no retry is left. */
   readonly state: (typeof STATES)[number];
-  /** The instance that has started the latest run. */
   readonly instance: string;
-  /** When the retry is due. While `running`, when the run was last known to be alive, if a retry could expire. */
+  /** When the retry is due. While `running`, the last heartbeat, if a retry could expire. */
   readonly retryAt?: number | undefined;
   /**
-   * The oldest tick that has yet to start, if the schedule is known. Were it derived from `tick`, a changed schedule
-   * would catch up on ticks that it never had.
+   * The oldest tick that has yet to start. If it were derived from `tick`, a changed schedule would catch up on ticks
+   * that it never had.
    */
   readonly next?: number | undefined;
-  /** See `Tick.window`. */
   readonly window?: number | undefined;
-  /** Set if an instance that listens for requests has the job. A run on any other clears it. */
+  /** Set if an HTTP server has the job. A run on any other instance clears it. */
   readonly onServer?: true | undefined;
   readonly lastSuccess?: number | undefined;
-  /** The option in ms, once an instance has had it. */
+  /** The option in ms, once any instance has had it. */
   readonly catchUp?: number | undefined;
 }
 
-/** It has the prefix of claims, which every release leaves out of its lists of locks. */
+/** Uses the prefix of claims, which every release omits from its lists of locks. */
 export function cursorKey(jobKey: string): string {
   return CLAIM_PREFIX + canonicalKey(jobKey) + CURSOR_SUFFIX;
 }
@@ -43,7 +43,7 @@ export function isCursorKey(key: string): boolean {
   return key.endsWith(CURSOR_SUFFIX);
 }
 
-/** Returns the key that a durable run holds. It is not the job's key, which the method may lock itself. */
+/** A run does not hold the job's own key, because the method may lock that. */
 export function runKey(jobKey: string): string {
   return `${jobKey}:durable-run`;
 }
@@ -69,7 +69,7 @@ export function isUnfinished({ state }: Cursor): boolean {
   return state === 'running' || state === 'retrying';
 }
 
-/** Whether a cursor would run the tick of a finished one again. */
+/** Whether `cursor` would run the tick of `finished` again. */
 export function isBehind(cursor: Cursor, finished: Cursor): boolean {
   return cursor.tick < finished.tick || (cursor.tick === finished.tick && isUnfinished(cursor));
 }

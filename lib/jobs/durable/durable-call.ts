@@ -13,23 +13,18 @@ import type { JobStore, Version } from './job-store.js';
 import { catchesUp } from './next-step.js';
 import { WaitingTicks } from './waiting-ticks.js';
 
-/** For so long after a read, a call acts on the cursor and the control without reading them again. */
+/** How long a call trusts the cursor and the control that it has read. */
 const FRESH_MS = 1_000;
 
-/**
- * Sees a durable job through, up to one tick. Every instance does so, and whichever finds a run due and the job's lock
- * free makes that run.
- */
+/** Runs a durable job up to one tick. Every instance does so, and whichever gets the job's lock makes the run. */
 export class DurableCall<T> {
   readonly #steps: DurableSteps<T>;
   readonly #ticks: WaitingTicks;
-  /** What {@link announce} has read, if no other call is likely to have changed it. */
+  /** The cursor that {@link announce} has read, if it is probably still current. */
   #announced: Version<Cursor> | undefined;
   #hasRead = false;
-  /** Why the call's own tick has not run, as far as the cursor and the control tell. */
   #skip: Pick<LockEvents['jobSkipped'], 'reason' | 'holder'> | undefined;
 
-  /** @param isInterrupted returns whether a shutdown has stopped waiting for the call */
   constructor(
     private readonly progress: DurableProgress<T>,
     isInterrupted: () => boolean,
@@ -48,10 +43,8 @@ export class DurableCall<T> {
   }
 
   /**
-   * Claims the tick at once, because earlier ones may keep the job busy until a plain instance has run it.
-   *
-   * @param isFirst whether the process has no other call of the job
-   * @returns `false` if the job is paused
+   * Claims the tick at once, because a plain instance could run it while earlier ticks keep the job busy. Returns
+   * `false` if the job is paused.
    */
   async announce(isFirst: boolean): Promise<boolean> {
     const { progress } = this;
@@ -78,11 +71,8 @@ export class DurableCall<T> {
   }
 
   /**
-   * Resolves when no run up to the call's tick is left, or a shutdown, a pause or a stop leaves the rest for later.
-   *
-   * @param isFollowed returns whether a later call waits in this process
-   * @returns the result of the call's own tick, if that has succeeded here
-   * @throws the error of that tick, if its last attempt has failed here
+   * Runs what is due, until a shutdown, a pause or a stop. Settles like the call's own tick, if that has ended here.
+   * `isFollowed` returns whether a later call waits in this process.
    */
   async finish(isFollowed: () => boolean): Promise<T | undefined> {
     const { progress } = this;
@@ -108,7 +98,7 @@ export class DurableCall<T> {
       const step = await this.#ticks.nextStep(cursor);
       if (step.action === 'pass' && !(await stored.replace(progress.place, found, step.cursor))) continue;
       if (step.action === 'end' || step.action === 'pass') {
-        // Shows the watch the failures that were listed during the call. The next call makes up for an error.
+        // Tells the watch about the failures of this call. If the read fails, the next call does so.
         if (!isKnown) await this.#isPaused(progress.storedUntil(() => true)).catch(() => undefined);
         return;
       }
@@ -123,7 +113,7 @@ export class DurableCall<T> {
         continue;
       }
       const isBusy = step.action === 'recover' && (await this.#isLocked());
-      // An instance that has got the previous tick of a backlog has already let the others go first.
+      // The instance that ran the previous tick of a backlog has already let the others go first.
       if (!isBusy && hadTurnFor !== found.owner && (!hasLead || hasJustFired || isUnfinished(cursor))) {
         [hadTurnFor, polls] = [found.owner, 0];
         if (await this.#awaitTurn(cursor, hasJustFired)) continue;
@@ -138,7 +128,7 @@ export class DurableCall<T> {
       }
       known = this.#steps.succeeded;
       if (step.action === 'start' && this.#steps.hasRun) await this.#ticks.onStarted(cursor, due);
-      // SQLite replies without a turn of the event loop, so a backlog could keep requests and renewals from running.
+      // SQLite replies synchronously, so a backlog could starve requests and renewals.
       if (due < request.horizon) await this.#sleep(0);
     }
   }
@@ -162,7 +152,7 @@ export class DurableCall<T> {
     return control?.paused !== undefined;
   }
 
-  /** Waits for the retry delay and for the instances that are to go first. Returns whether that has taken time. */
+  /** Waits for the retry delay and for the head start of other instances. Returns whether it has waited. */
   async #awaitTurn({ state, retryAt = 0 }: Cursor, hasJustFired: boolean): Promise<boolean> {
     const { context, backend, job, request } = this.progress;
     const delay = state === 'retrying' ? Math.min(retryAt - context.wallClock(), job.durable.maxRetryDelay) : 0;

@@ -17,7 +17,7 @@ export interface Claimant {
   readonly holder: string | undefined;
 }
 
-/** Claims a tick for all durable instances, and returns who has it. */
+/** Claims a tick for all durable instances, and returns its claimant. */
 export async function durableClaim(
   context: JobContext & { readonly headStart: HeadStart },
   backend: Backend,
@@ -45,8 +45,8 @@ export async function inspectClaim({ store }: Backend, jobKey: string, tick: Tic
 }
 
 /**
- * Keeps a tick that this plain instance has won from being caught up on, although no durable instance may be up, as
- * after a rollback. Deletes a cursor that none has moved for longer than it could catch up.
+ * Keeps the tick of a plain instance from being caught up on, even if no durable instance is up, as after a rollback.
+ * Deletes a cursor that is too old to catch up.
  */
 export async function recordPlainRun(
   context: JobContext,
@@ -65,7 +65,7 @@ export async function recordPlainRun(
   else if (catchUp > 0) await stored.persist(() => keepClaim(context, backend, job, tick, catchUp));
 }
 
-/** Makes the claim of a plain instance last for as long as its tick could be caught up on. */
+/** Extends the claim of a plain instance for as long as its tick could be caught up on. */
 function keepClaim(
   { runtime }: JobContext,
   backend: Backend,

@@ -15,7 +15,7 @@ import { rerunTicks } from './rerun.js';
 
 const REFRESH_INTERVAL_MS = 60_000;
 
-/** Runs the durable jobs of one application: their ticks, and what operators ask for in between. */
+/** Runs the ticks and reruns of an application's durable jobs. */
 export class DurableJobs implements DurableContext {
   readonly lastFinished = new ForgetfulMap<string, Cursor>(MAX_REMEMBERED_JOBS);
   readonly calls: CallQueues;
@@ -38,10 +38,8 @@ export class DurableJobs implements DurableContext {
   }
 
   /**
-   * Reads the cursor now and then, and once more at the shutdown. If the store has lost it, that creates it again
-   * before the next tick, which could otherwise be missed without a trace. Never rejects.
-   *
-   * @param atOnce whether to begin with a read, because no call has created the cursor
+   * Reads the cursor periodically, and at shutdown. That recreates a lost cursor before the next tick, which could
+   * otherwise be missed without a trace. Never rejects.
    */
   async keepCursor(backend: Backend, request: DurableRequest<unknown>, atOnce: boolean): Promise<void> {
     const { clock, shutdown, tasks } = this.runtime.engine;
@@ -53,7 +51,7 @@ export class DurableJobs implements DurableContext {
     }
   }
 
-  /** The watch repeats the request without its tick, so it runs no tick that the application has not reached. */
+  /** The watch repeats the request without its tick, so that it stays within the request's horizon. */
   onControl({ id, backend, request }: DurableProgress<unknown>, control: Control | undefined): void {
     const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined }, control?.paused);
     this.controlWatch.set(

@@ -15,9 +15,9 @@ import type { Place } from './stored-format.js';
 
 export interface DurableContext extends JobContext {
   readonly headStart: HeadStart;
-  /** For each {@link durableId}, the last cursor that this process has seen with a finished tick. */
+  /** The last finished cursor that this process has seen, by {@link durableId}. */
   readonly lastFinished: Map<string, Cursor>;
-  /** Called with each control that a request reads, outside the job's lock. */
+  /** Called with each control that is read outside the job's lock. */
   onControl(progress: DurableProgress<unknown>, control: Control | undefined): void;
 }
 
@@ -25,28 +25,25 @@ export function durableId({ name }: Backend, jobKey: string): string {
   return JSON.stringify([name, canonicalKey(jobKey)]);
 }
 
-/** What the scheduler, the start-up or `runJob()` asks of a durable job. */
+/** A call of a durable job by the scheduler, the start-up or `runJob()`. */
 export interface DurableRequest<T> {
   readonly job: DurableJob;
-  /** The tick that has fired, or `undefined` to look only for what earlier ticks have left. */
+  /** The tick that has fired, or `undefined` to run only the backlog. */
   readonly tick: Tick | undefined;
-  /** `undefined` if only the caller knows the schedule. */
   readonly timetable: Timetable | undefined;
   /** Ticks after this time have requests of their own. */
   readonly horizon: number;
-  /** The time after which the ticks of a new job count, if that is not now. */
   readonly since?: number | undefined;
-  /** Returns whether the application has stopped the job's timer since it made the request. */
+  /** Whether the job's timer has been stopped since the request. */
   readonly isStopped: () => boolean;
   readonly call: (run: ScheduledRun) => T | Promise<T>;
 }
 
-/** The progress of a durable job as one request sees it: the cursor, read against the request's schedule and clock. */
+/** The cursor of a durable job, with the schedule and the clock of one request. */
 export class DurableProgress<T> {
   readonly job: DurableJob;
   readonly id: string;
   readonly place: Place<Cursor>;
-  /** Repeats its requests until a shutdown begins. */
   readonly stored: JobStore;
 
   constructor(
@@ -61,10 +58,8 @@ export class DurableProgress<T> {
   }
 
   /**
-   * Returns the cursor. Creates it if the job is new or the store has lost its data, and restores it if the store has
-   * gone back to an older version, as Redis does after a crash or a failover.
-   *
-   * @param since the time after which ticks count, if one has just fired. A start-up may have chosen a later one
+   * Returns the cursor. Creates it if it is missing, and restores it if the store has gone back to an older version, as
+   * Redis does after a failover. `since` moves back the start of a new job, for a tick that has just fired.
    */
   async read(stored: JobStore, since?: number): Promise<Version<Cursor>> {
     const { name, key, onOneInstance } = this.job;
@@ -96,7 +91,7 @@ export class DurableProgress<T> {
     );
   }
 
-  /** Makes one attempt to create or restore the cursor, and to record that a server has the job. */
+  /** Makes one attempt to repair the cursor, and to record that a server has the job. */
   async refresh(): Promise<void> {
     const stored = this.storedUntil(() => true);
     const found = await this.read(stored);
@@ -108,7 +103,6 @@ export class DurableProgress<T> {
     return this.context.runtime.engine.shutdown.announced.aborted;
   }
 
-  /** Whether this instance starts no more runs of the job. */
   get isHalted(): boolean {
     return this.isStopping || this.request.isStopped();
   }
@@ -117,7 +111,6 @@ export class DurableProgress<T> {
     return this.request.timetable?.window ?? 0;
   }
 
-  /** The time of the oldest tick that may still be claimed. */
   get oldest(): number {
     return oldestOf({ job: this.job, timetable: this.request.timetable, now: this.context.wallClock() });
   }

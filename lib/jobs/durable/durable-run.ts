@@ -1,4 +1,4 @@
-// What the runs of a durable job have in common, whether the cursor or an operator has asked for them.
+// The code that the ticks and the reruns of a durable job share.
 import type { Lock } from '../../core/engine/holding/lock.js';
 import { isRetryable, LockLostError, LockUnavailableError } from '../../core/errors/index.js';
 import { onAbort } from '../../utils/cancellation.js';
@@ -8,11 +8,7 @@ import type { DurableProgress } from './durable-progress.js';
 
 export type Outcome<T> = { readonly result: T | undefined } | { readonly error: unknown };
 
-/**
- * Does a step under the job's lock. Returns `false` without the lock.
- *
- * @param wait in ms
- */
+/** Runs `step` under the job's lock. Returns `false` if it did not get the lock within `wait` ms. */
 export function underJobLock(
   { context: { runtime }, job }: DurableProgress<unknown>,
   wait: number,
@@ -29,7 +25,7 @@ export function underJobLock(
   } as const;
   return new Promise<boolean | undefined>((resolve, reject) => {
     const body = async (lock: Lock): Promise<true> => {
-      // A run that hangs must not keep this instance from the next one.
+      // A run that hangs must not block this instance's next run.
       if (withoutOverlapping?.maxHold !== undefined) onAbort(lock.signal, () => resolve(true));
       await step(lock);
       return true;
@@ -41,7 +37,6 @@ export function underJobLock(
   });
 }
 
-/** Calls the job for one attempt, and reports its start and its outcome. */
 export function runAttempt<T>(
   { context, backend, job, request }: DurableProgress<T>,
   { tick, attempt }: { readonly tick: number; readonly attempt: number },
@@ -55,7 +50,6 @@ export function runAttempt<T>(
   );
 }
 
-/** Returns the error of a run whose lock has ended before it. */
 export function crashOf({ job }: DurableProgress<unknown>, instance: string): LockLostError {
   return new LockLostError(runKey(job.key), `${instance} did not finish its run`);
 }

@@ -9,28 +9,25 @@ import { JobControls } from './job-controls.js';
 import type { JobStore, Version } from './job-store.js';
 import { afterFailure, type Step } from './next-step.js';
 
-/** How often an instance looks whether the run of another has ended. It also adds to the time to notice a crash. */
+/** The polling for the end of another instance's run. It adds to the time to notice a crash. */
 export const POLL_BACKOFF = { initial: 50, max: 2_000 };
 
 /**
- * What a durable job does under its lock. Each step replaces exactly the version of the cursor that its caller has
- * read, so a step that has lost a race has no effect.
+ * The steps that a durable job takes under its lock. Each replaces only the cursor version that was read, so a step
+ * that has lost a race has no effect.
  */
 export class DurableSteps<T> {
-  /** How the request's own tick has ended, if that was here. */
+  /** The outcome of the request's own tick, if it ran here. */
   outcome: Outcome<T> | undefined;
-  /** Whether the last step has called the job. */
   hasRun = false;
-  /** The cursor after the last step, if that was a success. */
+  /** The cursor after the last step, if that succeeded. */
   succeeded: Version<Cursor> | undefined;
 
-  /** @param isInterrupted returns whether a shutdown has stopped waiting for the request */
   constructor(
     private readonly progress: DurableProgress<T>,
     private readonly isInterrupted: () => boolean,
   ) {}
 
-  /** Returns `false` without the lock. */
   take(found: Version<Cursor>, step: Exclude<Step, { action: 'end' }>): Promise<boolean> {
     [this.hasRun, this.succeeded] = [false, undefined];
     return underJobLock(this.progress, 0, (lock) => {
@@ -52,7 +49,7 @@ export class DurableSteps<T> {
     if (cursor.tick === progress.request.tick?.time) this.outcome ??= { result: undefined };
   }
 
-  /** Records the failure of a run whose lock has ended before it. */
+  /** Records the failure of a run that has lost its lock. */
   async #recover(found: Version<Cursor>): Promise<void> {
     const { progress } = this;
     const { context, backend, job, stored } = progress;
@@ -63,7 +60,7 @@ export class DurableSteps<T> {
     const noticedAt = Math.min(context.wallClock(), aliveAt + this.#heartbeat + ttl + POLL_BACKOFF.max);
     const error = crashOf(progress, instance);
     const failed = this.#afterFailure(found.value, error, noticedAt);
-    // Before the write, whose reply may never come. No other instance reports the failure once it is recorded.
+    // Before the write, whose reply may never come: no other instance reports a recorded failure.
     progress.emit('jobFailed', { scheduledAt: tick, attempt, error, willRetry: failed.state === 'retrying' });
     await this.#fail(stored, found, failed, error);
   }
@@ -72,7 +69,7 @@ export class DurableSteps<T> {
     const { progress } = this;
     const { context, place, job } = progress;
     const { tick } = next;
-    // A shutdown waits for these writes: without them, another instance would take the run for a crashed one.
+    // Without these writes, the run would count as crashed, so a shutdown waits for them.
     const stored = progress.storedUntil(this.isInterrupted);
     const instance = context.runtime.engine.label;
     const onServer = context.headStart.state() === 'listening' || undefined;
@@ -101,18 +98,17 @@ export class DurableSteps<T> {
     const succeeded: Cursor = { ...running, state: 'succeeded', retryAt: undefined, lastSuccess: tick };
     this.succeeded = await stored.replace(place, current, succeeded);
     if (this.succeeded !== undefined) return void context.lastFinished.set(progress.id, succeeded);
-    // Another instance has taken this run for a crashed one, but a known success ends all retries.
+    // Another instance has recorded a crash, but a known success ends all retries.
     for (let last; (last = await stored.read(place)) && last.value.tick <= tick;)
       if (await stored.replace(place, last, succeeded)) break;
     await new JobControls(stored).remove(tick);
   }
 
-  /** The time between two signs of life, which date a crash that nobody has seen. */
+  /** The interval of the heartbeats, which date a crash that no instance has seen. */
   get #heartbeat(): number {
     return (this.progress.job.durable.catchUp ?? Infinity) / 2;
   }
 
-  /** Returns a function that stops it, and returns the last version of the cursor. */
   #startHeartbeat(stored: JobStore, started: Version<Cursor>, lock: Lock): () => Promise<Version<Cursor>> {
     const { context, place } = this.progress;
     let version = Promise.resolve(started);
@@ -155,7 +151,7 @@ export class DurableSteps<T> {
     await stored.replace(place, found, failed);
   }
 
-  /** Lists ticks before the cursor leaves them, so that a crash in between loses none. Returns whether it has moved. */
+  /** Lists the failures before it moves the cursor, so that a crash in between loses none. */
   async #giveUp(stored: JobStore, found: Version<Cursor>, next: Cursor, failures: Failure[]): Promise<boolean> {
     const { place } = this.progress;
     const controls = new JobControls(stored);

@@ -6,8 +6,8 @@ export interface ListedFailure extends Version<Failure> {
 }
 
 /**
- * The pause and the failed ticks of one job. Each failure has a numbered slot, so that no request has to scan the
- * store. A change writes its slot first, and then derives the {@link Control} from all slots.
+ * The pause and the failed ticks of one job. Each failure has a numbered slot, which avoids a scan of the store. A
+ * change writes its slot first, and then derives the {@link Control} from all slots.
  */
 export class JobControls {
   constructor(private readonly store: JobStore) {}
@@ -16,7 +16,6 @@ export class JobControls {
     return (await this.store.read(controlOf(this.store.jobKey)))?.value;
   }
 
-  /** Returns the oldest tick first. */
   async failures(control: Pick<Control, 'slots'> | undefined): Promise<ListedFailure[]> {
     const { store } = this;
     const read = (slot: number) => store.read(failureOf(store.jobKey, slot));
@@ -30,9 +29,7 @@ export class JobControls {
     return (await this.failures(await this.read())).find(({ value }) => value.tick === tick);
   }
 
-  /**
-   * Lists the ticks that are not listed yet. A full list first forgets those that have expired, and then the oldest.
-   */
+  /** Lists further failed ticks. A full list first forgets the expired ones, and then the oldest. */
   async add(failures: readonly Failure[]): Promise<void> {
     let slots = (await this.read())?.slots ?? 0;
     let listed = await this.failures({ slots });
@@ -52,7 +49,7 @@ export class JobControls {
     await this.#update(slots);
   }
 
-  /** Returns `undefined` if another process has changed the failure since it was read. */
+  /** Returns `undefined` if another process has changed the failure first. */
   async change(listed: ListedFailure, change: Partial<Failure>): Promise<ListedFailure | undefined> {
     const { slot, value } = listed;
     const written = await this.store.replace(failureOf(this.store.jobKey, slot), listed, { ...value, ...change });
@@ -60,24 +57,22 @@ export class JobControls {
     return written && { ...written, slot };
   }
 
-  /** Removes a tick that has succeeded after all. */
   async remove(tick: number): Promise<void> {
     for (let listed; (listed = await this.find(tick));)
       await this.store.delete(failureOf(this.store.jobKey, listed.slot), listed);
     await this.recount();
   }
 
-  /** Completes a change whose process has ended halfway. */
+  /** Completes a change whose process has crashed halfway. */
   recount(): Promise<void> {
     return this.#update(0);
   }
 
-  /** @param since `undefined` resumes the job */
   setPaused(since: number | undefined): Promise<void> {
     return this.#update(0, (paused) => (since === undefined ? undefined : (paused ?? since)));
   }
 
-  /** It writes even an unchanged value, which fails a concurrent update that has read the slots too early. */
+  /** Writes even an unchanged value, so that a concurrent update with stale slots fails. */
   async #update(minSlots: number, pausedAfter = (paused: number | undefined) => paused): Promise<void> {
     const place = controlOf(this.store.jobKey);
     for (;;) {

@@ -1,4 +1,3 @@
-// The progress of a durable job, as the inspector and the command line show it.
 import type { Backend } from '../../core/engine/backend/backend.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import type { JobSettings } from '../claims/job-settings.js';
@@ -7,28 +6,25 @@ import { cursorKey, decodeCursor, isUnfinished, runKey, type Cursor } from './cu
 import { inspectClaim, type Claimant } from './durable-claims.js';
 import { JobStore } from './job-store.js';
 
-/** Each tick costs a search of the cron schedule, and a request for its claim. */
+/** Each tick costs a search of the schedule, and a request. */
 const MAX_COUNTED_TICKS = 100;
 
-/** What the store knows of a durable job. Times are in milliseconds since the epoch. */
+/** The progress of a durable job, for the inspector and the CLI. Times are in ms since the epoch. */
 export interface JobProgress extends Pick<Cursor, 'tick' | 'attempt' | 'instance'> {
-  /** `interrupted`: the lock of the run has ended before it, as after a crash, and no instance has noticed yet. */
+  /** `interrupted`: the run has lost its lock, and no instance has noticed yet. */
   readonly state: Cursor['state'] | 'interrupted' | 'expired';
-  /** The scheduled time of the last tick that has succeeded. */
   readonly lastSuccess: number | null;
   readonly backlog: Backlog;
 }
 
 /** The ticks that wait for a run or a retry. */
 interface Backlog {
-  /** The oldest one. With no `ticks`, it is older than `catchUp`, and it is not known whether later ones wait. */
+  /** The oldest tick. With no `ticks`, it is older than `catchUp`, and later ones may wait. */
   readonly since: number | null;
   readonly ticks: number;
-  /** Whether `ticks` is the whole count, and not a minimum. */
   readonly isExact: boolean;
 }
 
-/** What the caller knows of a job, apart from the store. */
 interface KnownJob {
   readonly key: string;
   readonly backend: Backend;
@@ -38,16 +34,12 @@ interface KnownJob {
   readonly claimed: readonly number[];
 }
 
-/**
- * Returns `undefined` unless the job is durable.
- *
- * @throws LockUnavailableError if the store fails
- */
+/** Returns `undefined` unless the job is durable. */
 export async function progressOf(runtime: LockRuntime, job: KnownJob): Promise<JobProgress | undefined> {
   const { engine } = runtime;
   const { key, backend, options } = job;
   if (options !== undefined && options.durable === undefined) return undefined;
-  // Before the cursor is read, which may not have a tick that becomes due in the meantime.
+  // Taken first, because the cursor may lack a tick that becomes due during the read.
   const now = Date.now();
   const read = () => engine.admin.inspect(backend, cursorKey(key));
   const first = await read();

@@ -10,7 +10,6 @@ import type { Place } from './stored-format.js';
 
 const RETRY_BACKOFF = { initial: 50, max: 1_000 };
 
-/** A value as it was read or written. */
 export interface Version<T> {
   readonly value: T;
   /** The owner token of its lease, which each write compares and replaces. */
@@ -18,12 +17,10 @@ export interface Version<T> {
 }
 
 /**
- * Reads the values of one job with `inspect()`, and replaces them with `transfer()`, so every write is a
- * compare-and-swap. A request that fails is repeated, and a value is never abandoned as a lock would be, because that
- * would delete the job's progress.
+ * Reads the values of one job, and replaces them by compare-and-swap, with retries. A failed write is never abandoned
+ * as a lock would be, because that would delete the job's progress.
  */
 export class JobStore {
-  /** @param givesUp returns whether to stop repeating a request */
   constructor(
     private readonly context: JobContext,
     private readonly backend: Backend,
@@ -35,10 +32,7 @@ export class JobStore {
     return this.persist(() => this.#read(place));
   }
 
-  /**
-   * @param from the version to replace, or `undefined` to create the value
-   * @returns the new version, or `undefined` if another has replaced `from`
-   */
+  /** Replaces `from`, or creates the value. Returns `undefined` if another write came first. */
   replace<T>(place: Place<T>, from: Version<T> | undefined, value: T): Promise<Version<T> | undefined> {
     const { store } = this.backend;
     const ttl = place.ttl(value, this.context.wallClock());
@@ -57,8 +51,8 @@ export class JobStore {
     return this.persist(async () => {
       const first = sent.size === 0 ? await write(from?.owner) : undefined;
       if (first !== undefined) return first;
-      // Even a refusal can follow a success, if the client has sent the request twice. A write that has arrived is
-      // repeated too, because only a reply shows that replicas have it.
+      // A refusal can follow a success, if the client has sent the request twice. A write that has arrived is repeated,
+      // because only a reply shows that replicas have it.
       const owner = (await this.#read(place))?.owner;
       if (owner !== from?.owner && !sent.has(owner ?? '')) return undefined;
       const repeated = await write(owner);
@@ -67,17 +61,11 @@ export class JobStore {
     });
   }
 
-  /** Deletes a value, unless another version has replaced it. */
   async delete<T>({ key }: Place<T>, { owner }: Version<T>): Promise<void> {
     await this.persist(() => this.backend.store.forceRelease(key, owner));
   }
 
-  /**
-   * Repeats a request until it succeeds.
-   *
-   * @throws LockUnavailableError if the failure is permanent, or the caller gives up; LockShutdownError once the store
-   *   is closed
-   */
+  /** Retries a request until it succeeds, its failure is permanent, or `givesUp()` holds. */
   async persist<T>(request: () => Promise<T>): Promise<T> {
     const { backend, jobKey: key } = this;
     const { engine } = this.context.runtime;

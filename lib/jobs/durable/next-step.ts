@@ -4,19 +4,18 @@ import type { Timetable } from '../timetable/tick.js';
 import { MAX_FAILURES } from './control.js';
 import type { Cursor } from './cursor.js';
 
-/** Without `catchUp`, so many ticks in a row without a claim are a downtime, to whose end the search jumps. */
+/** Without `catchUp`, this many unclaimed ticks in a row count as a downtime, which the search skips. */
 const MAX_UNCLAIMED_TICKS = 100;
 
-/** What one call knows besides the cursor. Times are in ms since the epoch. */
+/** What one call knows besides the cursor. */
 export interface Outlook {
   readonly job: Pick<DurableJob, 'durable' | 'onOneInstance'>;
   readonly timetable: Timetable | undefined;
   readonly now: number;
-  /** Later ticks have calls of their own. */
   readonly horizon: number;
   /** The ticks that have fired here, oldest first. Without `catchUp`, only those that were claimed in time. */
   readonly fired: readonly number[];
-  /** The ticks after the cursor that have turned out to have no durable claim, oldest first. */
+  /** The ticks after the cursor that have no durable claim, oldest first. */
   readonly unclaimed: readonly number[];
 }
 
@@ -58,7 +57,7 @@ export function nextStep(cursor: Cursor, outlook: Outlook): Step {
   return isCurrent || isOutdated ? { action: 'end' } : { action: 'pass', cursor: passed };
 }
 
-/** Returns the tick to start or to drop. It is after the horizon if there is none. */
+/** Returns the tick to start or drop, or a time after the horizon. */
 function firstWaiting(cursor: Cursor, outlook: Outlook): number {
   const { job, timetable, horizon, fired, unclaimed } = outlook;
   const { catchUp, coalesce } = job.durable;
@@ -81,12 +80,10 @@ function dropExpired(cursor: Cursor, since: number, timetable: Timetable, outloo
   return { action: 'drop', cursor: dropped, ticks, since };
 }
 
-/** @param retryAt `undefined` if no retry is left */
 export function afterFailure(cursor: Cursor, retryAt: number | undefined): Cursor {
   return { ...cursor, state: retryAt === undefined ? 'failed' : 'retrying', retryAt: retryAt && Math.ceil(retryAt) };
 }
 
-/** Returns what a cursor says of the ticks after `time`. */
 export function ticksAfter(
   time: number,
   cursor: Cursor | undefined,
@@ -101,7 +98,6 @@ export function catchesUp(cursor: Cursor, { job }: Pick<Outlook, 'job'>): boolea
   return job.durable.catchUp !== undefined && cursor.catchUp !== undefined;
 }
 
-/** Returns the time of the oldest tick that may still be claimed. */
 export function oldestOf({ job, timetable, now }: Pick<Outlook, 'job' | 'timetable' | 'now'>): number {
   return now - (timetable?.window ?? 0) - (job.durable.catchUp ?? job.onOneInstance.maxDelay);
 }

@@ -7,23 +7,21 @@ import { crashOf, runAttempt, underJobLock } from './durable-run.js';
 import { JobControls } from './job-controls.js';
 
 /**
- * Runs the failed ticks that an operator has asked for, oldest first. They share the job's lock with its other ticks,
- * but leave the cursor alone. Whatever is left is found again by the next look at the job's control.
- *
- * @param isInterrupted returns whether a shutdown has stopped waiting
+ * Runs the requested reruns, oldest first, under the job's lock. They leave the cursor alone. The next poll of the
+ * job's control finds any that are left.
  */
 export async function rerunTicks(progress: DurableProgress<unknown>, isInterrupted: () => boolean): Promise<void> {
   const { context, backend, job } = progress;
   const { clock, shutdown } = context.runtime.engine;
   if (context.headStart.isStandby(backend)) {
-    // Every server looks at least once in this time.
+    // Every server polls at least once in this time.
     await sleep(clock, 1.5 * CONTROL_POLL_MS, { keepAlive: false, until: shutdown.announced });
     const cursor = (await progress.stored.read(progress.place))?.value;
     if (cursor?.onServer && context.headStart.timeLeftToServers(backend, job) > 0) return;
   }
   for (let hasRun = true; hasRun && !progress.isHalted;) {
     hasRun = false;
-    // It queues for the lock, which a frequent job would otherwise never leave free for long enough.
+    // Waits for the lock, which a frequent job never leaves free for long.
     await underJobLock(progress, CONTROL_POLL_MS, async (lock) => {
       hasRun = await rerunOldest(progress, new JobControls(progress.storedUntil(isInterrupted)), lock);
     });

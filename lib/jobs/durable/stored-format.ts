@@ -1,15 +1,14 @@
-// What a durable job stores is the label of a long lease, so it needs no table or method of its own.
+// A durable job stores its values as the labels of long leases, so it needs no table of its own.
 import { parseJson } from '../../utils/parse-json.js';
 
 const VERSION = 1;
 
-/** One value in the store. */
 export interface Place<T> {
   readonly key: string;
   encode(value: T): string;
-  /** Returns `undefined` for a format that is not known. */
+  /** Returns `undefined` for an unknown format. */
   decode(label?: string): T | undefined;
-  /** Returns how long the store keeps the value, in ms. */
+  /** In ms. */
   ttl(value: T, now: number): number;
 }
 

@@ -5,19 +5,16 @@ import { durableClaim, inspectClaim, type Claimant } from './durable-claims.js';
 import type { DurableProgress } from './durable-progress.js';
 import { catchesUp, nextStep, type Step } from './next-step.js';
 
-/** How long the claim of a tick that has to wait is kept. */
 const WAITING_CLAIM_TTL_MS = 30 * 86_400_000;
 
 /**
- * Finds the ticks that one call is to run, by their claims. With `catchUp`, it claims each tick of the schedule.
- * Without it, a tick is due if it was claimed in time: the call knows that of its own, and extends the claim of one
- * that has to wait, which tells any other instance.
+ * Finds the ticks that one call must run. With `catchUp`, it claims each tick of the schedule. Without it, only a tick
+ * that was claimed in time is due, and the claim of one that has to wait is extended, so that other instances see it.
  */
 export class WaitingTicks {
-  /** Who has claimed the call's own tick. */
+  /** The claimant of the call's own tick. */
   #claimant: Claimant | undefined;
   #extension: Promise<void> | undefined;
-  /** See `Outlook.fired`. */
   #fired: number[] = [];
 
   constructor(private readonly progress: DurableProgress<unknown>) {
@@ -25,7 +22,6 @@ export class WaitingTicks {
     if (tick !== undefined && this.#hasCatchUp) this.#fired.push(tick.time);
   }
 
-  /** Whether the call's own tick can no longer be claimed in time. */
   get isOverdue(): boolean {
     const { context, job, request } = this.progress;
     return request.tick === undefined || context.wallClock() >= deadlineOf(request.tick, job.onOneInstance);
@@ -40,7 +36,6 @@ export class WaitingTicks {
     return this.#hasCatchUp || !this.isOverdue || this.#claimant?.isExtended === true;
   }
 
-  /** Whether the call's own tick is for durable instances to run. */
   get isOwnDue(): boolean {
     return this.#claimant?.isDurable ?? this.#hasCatchUp;
   }
@@ -49,7 +44,6 @@ export class WaitingTicks {
     return this.progress.job.durable.catchUp !== undefined;
   }
 
-  /** Returns whether this process has won the claim. */
   async claimOwn(tick: Tick, cursor: Cursor, givesUp: () => boolean): Promise<boolean> {
     const { context, backend, job } = this.progress;
     const claimant = await durableClaim(context, backend, job, tick, givesUp);
@@ -61,20 +55,19 @@ export class WaitingTicks {
     return claimant.hasWon;
   }
 
-  /** For a tick that waits for the job's lock, although no earlier one does. */
+  /** Extends the claim of a tick that waits for the job's lock, and not for an earlier tick. */
   keepOwnIfLate(): void {
     const { context, job, request } = this.progress;
     if (context.wallClock() > request.horizon + job.onOneInstance.maxDelay / 2) this.#keepOwn();
   }
 
-  /** With `catchUp`, the schedule has all ticks after the first. */
+  /** With `catchUp`, the schedule yields all ticks after the first. */
   takeOver(earlier: WaitingTicks): void {
     const own = this.#fired;
     this.#fired = this.#hasCatchUp ? earlier.#fired.slice(0, 1) : earlier.#fired;
     this.#fired.push(...own);
   }
 
-  /** Passes over the ticks that have no durable claim. */
   async nextStep(cursor: Cursor): Promise<Step> {
     const { context, job, request } = this.progress;
     const { timetable, horizon } = request;
@@ -125,7 +118,7 @@ export class WaitingTicks {
     });
   }
 
-  /** Returns `false` if it has failed. The tick then still runs here, unless another instance passes over it. */
+  /** If this fails, the tick still runs here, unless another instance skips it. */
   #mark(time: number, isExtended: boolean, ttl: number): Promise<boolean> {
     const { context, backend, job, stored } = this.progress;
     const key = claimKey(job.key, this.#tickAt(time));

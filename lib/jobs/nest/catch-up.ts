@@ -3,13 +3,10 @@ import { inBackground } from '../../utils/async-context.js';
 import { JobRunner } from '../job-runner.js';
 import type { ScheduledMethod } from './scheduler.js';
 
-/** `cron` does not tell when a job is started. */
+/** `cron` does not report when a job is started. */
 const POLL_MS = 1_000;
 
-/**
- * Lets durable jobs run what earlier ticks have left whenever their timer starts: at the start-up, after an
- * `initialDelay`, or after the application has stopped it. Returns a function that ends that.
- */
+/** Runs the backlog of each durable job whenever its timer starts. Returns a function that stops this. */
 export function catchUpOnStart(methods: readonly ScheduledMethod[], onError: (error: unknown) => void): () => void {
   const startedAt = Date.now();
   const watched = methods

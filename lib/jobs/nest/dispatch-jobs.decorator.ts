@@ -6,12 +6,11 @@ const USE = '@DispatchJobs()';
 
 /**
  * Marks a method with `@Cron()` or `@Interval()` that calls `LockService.runJob()` for many keys, such as one for each
- * tenant. It runs on every instance, and those calls get their tick from it.
+ * tenant. It runs on every instance, and gives those calls their tick.
  *
- * The method is also called once after the start-up, without a tick, so that jobs with `catchUp` or `retries` run what
- * they have missed. Do all of its work in `runJob()`.
+ * The method is also called once after the start-up, so that durable jobs catch up. Do all of its work in `runJob()`.
  *
- * @throws LockOptionsError when the application starts, if the method has no such schedule, or a job decorator
+ * @throws LockOptionsError at start-up, if the method has no such schedule, or has a job decorator
  */
 export function DispatchJobs(): MethodDecorator;
 export function DispatchJobs(misuse?: unknown): MethodDecorator {

@@ -3,7 +3,7 @@ import { HttpAdapterHost } from '@nestjs/core';
 import { Startup, type StartupParticipant } from '../../nest/lifecycle.module.js';
 import type { InstanceState } from '../claims/head-start.js';
 
-/** Tells how far the application has come towards serving requests. */
+/** Tells whether the application has started, and whether it serves requests. */
 @Injectable()
 export class InstanceStatus implements StartupParticipant {
   private hasStarted = false;

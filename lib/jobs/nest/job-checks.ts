@@ -1,4 +1,4 @@
-// What the start-up refuses in the jobs of an application.
+// The start-up checks of an application's jobs.
 import { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { runtimeRefOf } from '../../nest/runtime-ref.js';
@@ -8,10 +8,7 @@ import { COMMON_LOCK_ADVICE } from './job.js';
 import { isRepeated, isScheduled } from './schedule-internals.js';
 import type { ScheduledMethod } from './scheduler.js';
 
-/**
- * @param schedule what the scheduler has registered for the job
- * @throws LockOptionsError if every instance would run the job
- */
+/** Refuses a job that every instance would run. */
 export function checkTicks(
   { job, instance, name, method, isStatic, hasClaims, hasTicks }: JobInstance,
   hasScheduler: boolean,
@@ -47,7 +44,6 @@ export function checkTicks(
   );
 }
 
-/** @throws LockOptionsError unless a `@DispatchJobs()` method has ticks that all instances share, and runs on each */
 export function checkDispatcher(method: object, label: string, isJob: boolean): void {
   if (!isJob && isRepeated(method)) return;
   throw optionError(
@@ -58,7 +54,6 @@ export function checkDispatcher(method: object, label: string, isJob: boolean): 
   );
 }
 
-/** @throws LockOptionsError if instances in two time zones would each run a tick */
 export function checkZone({ label, job, schedule }: ScheduledMethod): void {
   if (isDevelopment() || (job !== undefined && job.onOneInstance === undefined)) return;
   const zone = schedule.implicitZone;
@@ -70,11 +65,7 @@ export function checkZone({ label, job, schedule }: ScheduledMethod): void {
   );
 }
 
-/**
- * @param keys the key of each of `jobs`
- * @param elections the keys of the application's elections
- * @throws LockOptionsError if a job shares its key by accident
- */
+/** Refuses jobs that share a key by accident. `keys` has the key of each of `jobs`. */
 export function checkKeys(
   jobs: readonly JobInstance[],
   keys: readonly (string | undefined)[],
@@ -105,9 +96,7 @@ export function checkKeys(
   }
 }
 
-/**
- * Whether two jobs with one key exclude each other on purpose. Those that would compete for the same ticks never do.
- */
+/** Jobs may share a key to exclude each other, unless they would compete for ticks. */
 function mayShare(one: JobInstance, other: JobInstance): boolean {
   const shareTicks = one.job === other.job && one.hasTicks && other.hasTicks;
   const shareClaims = one.hasClaims && other.hasClaims;

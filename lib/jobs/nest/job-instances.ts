@@ -5,15 +5,11 @@ import { tickOwner } from './scheduler.js';
 
 /** A job on one instance of its class. */
 export interface JobInstance extends Registration {
-  /** The name of the method. */
   readonly name: string;
   readonly method: object;
-  /** `Class.method`, with the class that is provided. */
   readonly label: string;
   readonly job: Job;
-  /** Whether the job would claim the ticks of the method. */
   readonly hasClaims: boolean;
-  /** Whether the method has a schedule, whose ticks belong to this job. */
   readonly hasTicks: boolean;
 }
 

@@ -8,8 +8,8 @@ interface ResolvedLock extends LockMetadata {
 }
 
 /**
- * Refuses a scheduled method whose locks only make the instances run each tick in turn. The store, `enabled` and
- * `disabled` do not count: they differ between environments, and a test must refuse what production would.
+ * Refuses a scheduled method whose locks only make the instances run each tick in turn. It ignores the store, `enabled`
+ * and `disabled`, because a test must refuse what production would.
  */
 export function refusePlainLocks(label: string, locks: readonly ResolvedLock[], instance: string): void {
   const outermost = locks.at(-1);
@@ -28,10 +28,10 @@ export function refusePlainLocks(label: string, locks: readonly ResolvedLock[], 
   );
 }
 
-/** Whether a lock shows that its author knows of the calls on other instances. A key function has no template. */
+/** Whether a lock's options anticipate the calls on other instances. A key function has no template. */
 function expectsEveryInstance({ options: { template }, resolved }: ResolvedLock, instance: string): boolean {
   const words = (text: string): string => ` ${text.replace(/[^\p{L}\p{N}]+/gu, ' ')} `;
-  // A short process ID, such as the 1 of a container, is not unique, and is in many keys by chance.
+  // A short process ID, such as a container's 1, appears in many keys by chance.
   const names = [instance, hostname(), ...(process.pid > 99 ? [String(process.pid)] : [])].map(words);
   const differs = (key: string): boolean => key.includes('<') || names.some((name) => words(key).includes(name));
   const keyCanDiffer = template === undefined || [template].flat().some(differs);

@@ -1,5 +1,4 @@
-// What this package knows about `@nestjs/schedule` beyond its public API. It is matched by structure, because the
-// package is optional.
+// The private API of `@nestjs/schedule`. It is matched by structure, because the package is optional.
 import 'reflect-metadata';
 import type { DiscoveryService } from '@nestjs/core';
 import { optionError, rules } from '../../core/options/index.js';
@@ -28,38 +27,27 @@ export interface SchedulerRegistry {
   getCronJob(name: string): CronJobLike;
 }
 
-/** The schedule of a method, and its name in the registry. */
 type DeclaredSchedule =
   | { readonly type: 'cron'; readonly name: string; readonly options: CronOptions }
   | { readonly type: 'interval' | 'timeout'; readonly name: string; readonly delay: number };
 
-/** Whether the application has a scheduler. `mocked`: a test has replaced it. */
+/** `mocked`: a test has replaced the scheduler. */
 export type SchedulerState = 'present' | 'missing' | 'mocked';
 
 interface ScheduleExplorer {
   lookupSchedulers: (instance: object, name: string) => void;
 }
 
-/**
- * Whether a method has `@Cron()`, `@Interval()` or `@Timeout()`. One of its keys suffices: a job whose other metadata
- * has changed must fail the start-up, and not count as unscheduled.
- */
+/** Any key suffices, so that a job with unknown metadata fails the start-up instead of counting as unscheduled. */
 export function isScheduled(method: object): boolean {
   return [TYPE, NAME, CRON_OPTIONS, ...Object.values(TIMER_OPTIONS)].some((key) => Reflect.hasMetadata(key, method));
 }
 
-/** Whether a method has `@Cron()` or `@Interval()`. */
 export function isRepeated(method: object): boolean {
   return [CRON_OPTIONS, TIMER_OPTIONS.interval].some((key) => Reflect.hasMetadata(key, method));
 }
 
-/**
- * Node replaces a delay that it cannot use with 1 ms, and each call of a job or a locked method is a request to the
- * store.
- *
- * @param label `Class.method`
- * @throws LockOptionsError if the method has `@Interval()` or `@Timeout()` with such a delay
- */
+/** Refuses a delay that Node would replace with 1 ms, because each call is a request to the store. */
 export function checkTimer(method: object, label: string): void {
   for (const [decorator, key, min, effect] of [
     ['@Interval()', TIMER_OPTIONS.interval, 1, 'every millisecond'],
@@ -80,10 +68,8 @@ export function checkTimer(method: object, label: string): void {
 }
 
 /**
- * Copies the metadata of a scheduled method to the function that replaces it. An unnamed schedule gets `defaultName`,
- * so that it can be found in the registry. `@nestjs/observe` groups runs by that name, so it must not be random.
- *
- * @returns the schedule, or `undefined` if the metadata is not understood
+ * Copies a method's metadata to its replacement, and returns its schedule if that is understood. An unnamed schedule
+ * gets `defaultName`, for the registry. `@nestjs/observe` groups runs by that name, so it must not be random.
  */
 export function copySchedule(method: object, replacement: object, defaultName: string): DeclaredSchedule | undefined {
   const metadata = (key: unknown): unknown => Reflect.getMetadata(key, method);
@@ -106,10 +92,8 @@ export function copySchedule(method: object, replacement: object, defaultName: s
 }
 
 /**
- * Lets `replace` choose the function that the scheduler receives for each method. The scheduler has no hook for this,
- * so `lookupSchedulers()` is replaced on the instance of its explorer. That must precede `onModuleInit`.
- *
- * @param replace returns `undefined` to leave the method as it is
+ * Lets `replace` substitute the function that the scheduler receives for a method. The scheduler has no hook for this,
+ * so its explorer is patched, which must precede `onModuleInit`.
  */
 export function replaceScheduledMethods(
   discovery: DiscoveryService,

@@ -15,39 +15,32 @@ export interface ScheduledMethod {
   readonly instance: object;
   /** `Class.method` */
   readonly label: string;
-  /** The job to which the ticks belong, or `undefined` for `@DispatchJobs()`. */
+  /** `undefined` for `@DispatchJobs()`. */
   readonly job: Job | undefined;
   readonly schedule: Schedule;
-  /** Calls the method as the scheduler would. */
   run(due: Omit<Due, 'timetable'>): Promise<unknown>;
 }
 
 /**
  * The tick in progress, and the jobs that it has not reached yet. It labels events and lets the lock be retried, but
- * never causes a call to be skipped.
+ * never skips a call.
  */
 const tickInProgress = new AsyncContext<{ readonly run: ScheduledRun; readonly jobs: Set<Job> }>();
 
-/**
- * Returns the job to which the ticks of a method belong. A method inherits `@OnOneInstance()` from the method that it
- * overrides.
- */
+/** Returns the job that owns a method's ticks. An overriding method inherits `@OnOneInstance()`. */
 export function tickOwner(jobs: readonly Job[]): Job | undefined {
   return jobs.find(({ onOneInstance }) => onOneInstance !== undefined) ?? jobs[0];
 }
 
-/** Returns the tick of the current call of a job, or `undefined` for a direct call. */
+/** Returns the tick of the current call, or `undefined` for a direct call. */
 export function takeScheduledRun(job: Job): ScheduledRun | undefined {
   const tick = tickInProgress.get();
   return tick?.jobs.delete(job) ? tick.run : undefined;
 }
 
 /**
- * Gives the scheduler, in place of each scheduled job, a function that claims the tick and then calls the job. Nothing
- * else has that function, so no other call can claim a tick.
- *
- * @param instances the providers and controllers with such methods. The scheduler receives all others untouched
- * @param ready resolves when durable jobs may run. Their ticks can wait for the providers that they need
+ * Gives the scheduler, in place of each job, a function that claims the tick and calls the job. Nothing else has that
+ * function, so no other call can claim a tick. Durable jobs wait for `ready`, when their providers have started.
  */
 export function interceptScheduler(
   discovery: DiscoveryService,
@@ -56,8 +49,7 @@ export function interceptScheduler(
   onScheduled: (method: ScheduledMethod) => void,
 ): SchedulerState {
   const counts = new Map<string, number>();
-  // Of two schedules with one name, the scheduler drops or refuses one. Classes can share a name, and the application
-  // may have given `Class.method` to another schedule, so even the first is numbered.
+  // The scheduler drops or refuses a duplicate name. Another schedule may have this one, so all are numbered.
   const numbered = (name: string): string => {
     const count = (counts.get(name) ?? 0) + 1;
     counts.set(name, count);
@@ -91,7 +83,6 @@ export function interceptScheduler(
   });
 }
 
-/** Marks a call of a method with the given jobs as the run of a tick. */
 export function callForTick(jobs: readonly Job[], run: ScheduledRun, call: () => unknown): unknown {
   return tickInProgress.run({ run, jobs: new Set(jobs) }, call);
 }

@@ -12,20 +12,17 @@ import type { CronOptions, SchedulerRegistry } from './schedule-internals.js';
 
 /** The cron job, interval or timeout of one method. */
 export interface Schedule {
-  /** The schedule in words, for the start-up log. */
   readonly description: string;
   readonly type: 'cron' | 'interval' | 'timeout';
   /** `undefined` for a timeout, for which instances share no scheduled time. */
   readonly timetable: Timetable | undefined;
-  /** Whether the timer fires. */
   readonly isRunning: boolean;
-  /** Whether the scheduler starts the timer some time after the start-up. */
   readonly isDelayed: boolean;
-  /** The time zone of this process, if instances on UTC would have other ticks. It is known once the timer exists. */
+  /** The time zone of this process, if instances on UTC would have other ticks. */
   readonly implicitZone: string | undefined;
-  /** Runs a call by the scheduler, with its tick, or with `undefined` if the application has triggered it. */
+  /** Runs a call by the scheduler. The tick is `undefined` if the application has triggered it. */
   fire(run: (tick: Tick | undefined) => unknown): unknown;
-  /** Returns when the timer fires next, in ms since the epoch, or `undefined` if it is not running. */
+  /** Returns when the timer fires next, in ms since the epoch. */
   nextTick(bootstrappedAt: number): number | undefined;
 }
 
@@ -33,10 +30,7 @@ export class CronSchedule implements Schedule {
   readonly type = 'cron';
   readonly description: string;
   #cronJob: CronJobLike | undefined;
-  /**
-   * The latest `lastDate()` that is accounted for. Only the timer sets that date, so `fireOnTick()` leaves it
-   * unchanged.
-   */
+  /** The latest `lastDate()` that was handled. Only the timer sets that date, and `fireOnTick()` does not. */
   #seen: Date | null | undefined;
 
   constructor(
@@ -57,7 +51,7 @@ export class CronSchedule implements Schedule {
 
   get isRunning(): boolean {
     if (!this.registry.doesExist('cron', this.name)) return false;
-    // The application may have put a `CronJob` of its own under the name.
+    // The application may have registered its own `CronJob` under the name.
     const registered = this.registry.getCronJob(this.name);
     return (this.#cronJob ??= registered) === registered && isCronRunning(registered);
   }

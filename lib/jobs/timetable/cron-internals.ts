@@ -36,35 +36,24 @@ const CRON_RESOLUTION_MS = 1_000;
 const MINUTE_MS = 60_000;
 
 /**
- * The results of searches, by schedule, direction and second. A search takes milliseconds, and thousands of jobs can be
- * due together, whether they share a `CronJob` or each has its own. Each class of `CronTime` has its own results,
- * because an application can have two versions of `cron`.
+ * Caches searches, which take milliseconds, because thousands of jobs can be due together. It is keyed by the class of
+ * `CronTime`, because an application can have two versions of `cron`.
  */
 const searchResults = new WeakMap<object, Map<string, number>>();
 
-/**
- * Returns the last scheduled time at or before `now`, in ms since the epoch. `cron` can fire late, but not early: it
- * checks the wall clock and sets its timer again.
- *
- * @throws LockOptionsError for a version of `cron` that lacks the members
- */
+/** Returns the last scheduled time at or before `now`. `cron` can fire late, but not early. */
 export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number): number {
   return search(job, now, 'previous');
 }
 
-/**
- * Returns the first scheduled time after `time`, in ms since the epoch, if there is one.
- *
- * @throws LockOptionsError as {@link previousCronTime} does
- */
 export function cronTimeAfter(job: Pick<CronJobLike, 'cronTime'>, time: number): number | undefined {
   const next = search(job, time, 'next');
   return next > time ? next : undefined;
 }
 
 /**
- * Whether `cron` has fired for a time that is no tick: an hour early when the clocks go back, or in the second pass of
- * the repeated hour. The latest tick has then had a firing of its own.
+ * Whether `cron` has fired for a time that is no tick, as it does when the clocks go back: an hour early, or in the
+ * second pass of the repeated hour.
  */
 export function isExtraFiring(job: Pick<CronJobLike, 'cronTime'>, firedAt: number, latest: number): boolean {
   if (firedAt - latest < CRON_RESOLUTION_MS) return false;
@@ -118,7 +107,6 @@ function search(job: Pick<CronJobLike, 'cronTime'>, time: number, kind: keyof ty
   return found;
 }
 
-/** Returns an instant in the time zone or at the UTC offset of `zoned`. */
 function at(zoned: ZonedTime, time: number): ZonedTime {
   return zoned.plus(time - zoned.toMillis());
 }
@@ -135,7 +123,7 @@ function nextAfterIn(schedule: CronTime): NextAfter {
   return (time) => tickAfter(local, time);
 }
 
-/** `cron` only searches forward, so this steps back until it passes a scheduled time, and then bisects. */
+/** `cron` only searches forward, so this steps back past a scheduled time, and then bisects. */
 function searchBackwards(nextAfter: NextAfter, now: number): number {
   let lookBack = CRON_RESOLUTION_MS;
   while (nextAfter(now - lookBack) > now) lookBack *= 2;

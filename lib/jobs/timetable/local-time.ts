@@ -2,13 +2,12 @@
 // a local time is written as if it were UTC.
 
 export interface LocalSchedule {
-  /** Whether it leaves out some hours of the day. It then has no ticks in the second pass of a repeated hour. */
+  /** Whether the schedule omits some hours, and so has no ticks in the second pass of a repeated hour. */
   readonly hasFixedHours: boolean;
-  /** Returns the first local time after `local` that the schedule has. */
+  /** Returns the first scheduled local time after `local`. */
   after(local: number): number;
-  /** Returns the zone's offset from UTC at an instant. */
   offsetAt(time: number): number;
-  /** Returns when a timer that is set at an instant fires. */
+  /** Returns when a timer that is set at `time` fires. */
   firingAfter(time: number): number;
 }
 
@@ -18,7 +17,7 @@ const DAY_MS = 86_400_000;
 /** No zone changes its clocks twice within this time. */
 const STEADY_MS = 6 * DAY_MS;
 
-/** Returns the first tick after `time`. The result does not depend on when it is computed. */
+/** Returns the first tick after `time`, regardless of the current time. */
 export function tickAfter(schedule: LocalSchedule, time: number): number {
   let from = time;
   for (let checked = time - DAY_MS; ;) {
@@ -29,7 +28,7 @@ export function tickAfter(schedule: LocalSchedule, time: number): number {
     const [before, after] = [schedule.offsetAt(change - 1), schedule.offsetAt(change)];
     const isSkipped = schedule.after(change - 1 + before) < change + after;
     const firing = isSkipped ? schedule.firingAfter(change - SECOND_MS) : -Infinity;
-    // The tick is when the timer fires, which differs between the north and the south, unless that leaves it out.
+    // A skipped time runs when the timer fires, which differs between hemispheres, or else at the change.
     const substitute = isSkipped && (firing < change || firing >= change + after - before) ? change : firing;
     if (substitute > time) return substitute;
     const repeated = schedule.hasFixedHours ? Math.max(0, before - after) : 0;
@@ -37,7 +36,6 @@ export function tickAfter(schedule: LocalSchedule, time: number): number {
   }
 }
 
-/** Returns the first change of the clocks after `start`, up to `end`. */
 function changeBetween(schedule: LocalSchedule, start: number, end: number): number | undefined {
   const offset = schedule.offsetAt(start);
   for (let low = start; low < end; low += STEADY_MS) {

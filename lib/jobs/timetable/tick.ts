@@ -12,21 +12,18 @@ export interface Tick {
 
 /** All scheduled times of a job. */
 export interface Timetable {
-  /** The {@link Tick.window} of its ticks. */
   readonly window: number;
-  /** Returns the first scheduled time after `time`, if there is one. */
   after(time: number): number | undefined;
   /** Returns the last scheduled time at or before `time`, which must exist. */
   latest(time: number): number;
-  /** Whether the timer of this process fires. */
   isRunning(): boolean;
 }
 
-/** What is due. Without a tick, a durable job runs what earlier ticks have left, and a plain job nothing. */
+/** Without a tick, a durable job runs its backlog, and a plain job nothing. */
 export interface Due {
   readonly tick: Tick | undefined;
   readonly timetable?: Timetable | undefined;
-  /** The time after which the ticks of a new durable job count, if that is not now. */
+  /** When the ticks of a new durable job begin to count. Default: now. */
   readonly since?: number | undefined;
 }
 
@@ -34,20 +31,17 @@ export function tickAt(time: number): Tick {
   return { id: String(time), time, window: 0 };
 }
 
-/**
- * Returns the tick of an interval. Timers start with their process, so instances agree on periods counted from the
- * epoch.
- */
+/** Timers start with their process, so instances agree on periods counted from the epoch. */
 export function intervalTick(now: number, period: number): Tick {
   return { ...tickAt(now - (now % period)), window: period };
 }
 
-/** Returns the tick of a timeout. Instances share no scheduled time for it, so all of them compete for one claim. */
+/** Instances share no scheduled time for a timeout, so all of them compete for one claim. */
 export function startupTick(now: number): Tick {
   return { id: 'startup', time: now, window: 0 };
 }
 
-/** Returns the tick of a cron job that fired at `firedAt`, or `undefined` if it should not have fired. */
+/** Returns `undefined` if the job should not have fired. */
 export function cronTick(job: Pick<CronJobLike, 'cronTime'>, firedAt: Date): Tick | undefined {
   const time = previousCronTime(job, firedAt.getTime());
   return isExtraFiring(job, firedAt.getTime(), time) ? undefined : tickAt(time);
