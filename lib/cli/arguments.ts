@@ -91,7 +91,6 @@ export function parseArguments(args: string[]): Arguments {
   return parseArgs({ args, ...SYNTAX });
 }
 
-/** @throws UsageError unless the command exists, and takes the argument and the options that are given */
 export function commandIn({ positionals, tokens }: Arguments): { command: Command; key: string } {
   const [command, key = '', extra] = positionals;
   if (command === undefined) throw new UsageError('Specify a command.');

@@ -1,10 +1,10 @@
-// The wording of errors for an operator, who has a URL and --options, but no application to change.
+// Rewords errors for an operator, who has a URL and --options, but no application to change.
 import { detailOf, LockOptionsError, partsOf, type Remedy } from '../core/errors/index.js';
 import { canonicalKey, withoutWildcard } from '../core/keys/index.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 
-/** What the tool advises in place of a remedy that only an application can follow. */
+/** Replacements for the remedies that only an application can follow. */
 const REMEDIES: Readonly<Record<Remedy['kind'], string>> = {
   alternative: '',
   client: 'This tool takes no client or pool. Use LockService or the inspector in the application.',
@@ -12,7 +12,6 @@ const REMEDIES: Readonly<Record<Remedy['kind'], string>> = {
   schema: `Pass the schema of the application's start-up log: --options '{"schema":"NAME"}'.`,
 };
 
-/** Returns the message of an error, with the tool's own remedy. */
 export function describeError(error: unknown): string {
   const parts = partsOf(error);
   if (parts) return printable(parts.map((part) => (typeof part === 'string' ? part : REMEDIES[part.kind])).join(''));
@@ -21,7 +20,7 @@ export function describeError(error: unknown): string {
   return partsOf(cause) ? detailOf(error).replace(detailOf(cause), () => describeError(cause)) : detailOf(error);
 }
 
-/** For a missing table, the store advises a migration. In this tool, the likely cause is a wrong --options. */
+/** For a missing table, the store advises a migration, but here the likely cause is a wrong --options. */
 export function explainOpenError(error: unknown): never {
   if (!(error instanceof LockOptionsError) || isMissingClient(error) || partsOf(error)) throw error;
   throw new LockOptionsError(

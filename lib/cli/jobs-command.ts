@@ -19,7 +19,7 @@ interface JobRow {
   readonly pausedAt?: string | null;
   readonly lastSuccess?: string | null;
   readonly backlogSince?: string | null;
-  /** Whether the tick of `backlogSince` is older than `catchUp`, so that at most later ones will run. */
+  /** Whether `backlogSince` is older than `catchUp`, so that only later ticks can run. */
   readonly backlogExpired?: boolean;
 }
 

@@ -1,4 +1,4 @@
-// The commands that read a lock store: `list`, `inspect` and `release`. Those for jobs have files of their own.
+// The commands that read a lock store.
 import {
   holdersOf,
   modeOf,
@@ -33,7 +33,6 @@ interface Options {
   readonly tick?: string | undefined;
 }
 
-/** Returns the exit status: 0 for success, 1 if the key is free or was not released. */
 export async function lockCommand(
   command: 'list' | 'jobs' | 'inspect' | 'release' | JobOperation,
   store: LockStore,
@@ -84,8 +83,8 @@ async function list(
 }
 
 /**
- * Explains why a key was not found, if it is a pattern or has the store's prefix. Releasing the key that it may mean
- * could evict another holder, because any text is a valid key.
+ * Refuses a pattern, or a key with the store's prefix. Guessing the intended key could evict another holder, because
+ * any text is a valid key.
  */
 async function refuseOtherSpelling(locks: LockService, command: string, typed: string): Promise<void> {
   refusePattern(command, typed, 'Find the keys with list, and pass one whole key.');
@@ -133,7 +132,6 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
     : print(`"${found.key}" is no longer held by that holder.`, 1);
 }
 
-/** Returns one table row per holder. */
 function linesOf(found: ListedKey): string[][] {
   const { key, waiters, limit = 1 } = found;
   const { kind } = modeOf(limit);
@@ -149,7 +147,7 @@ function linesOf(found: ListedKey): string[][] {
   ]);
 }
 
-/** Converts the store's fences to the values that holders see as `lock.fencingToken`. */
+/** Converts the store's fences to the values of `lock.fencingToken`. */
 function shown(found: ListedKey): ListedKey {
   const withToken = <H extends StoreHolder>(holder: H): H =>
     holder.fence === undefined ? holder : { ...holder, fence: fencingToken(holder.fence, 0) };

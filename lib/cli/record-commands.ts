@@ -16,7 +16,6 @@ interface Options extends Selection {
   readonly yes: boolean;
 }
 
-/** Returns the exit status: 0 for success, 1 if there is no record or it was kept. */
 export async function recordCommand(
   command: 'record' | 'forget',
   store: RecordStore,

@@ -5,11 +5,11 @@ import { quoted } from './terminal.js';
 
 type Factories<Store> = Readonly<Record<string, (url: string, options: object) => Promise<Store>>>;
 
-/** The tool grants no lock and runs no call, so a server that can lose them is no risk to it. It creates nothing. */
+/** The tool grants no lock and runs no call, so data loss is no risk to it. */
 const ANY_SERVER = { allowDataLoss: true };
 const EXISTING_TABLE = { ...ANY_SERVER, createTable: false };
 
-/** The store factories by URL protocol. Stores are imported on demand, so that only one client has to be installed. */
+/** Stores are imported on demand, so that only one client has to be installed. */
 const STORES: Factories<LockStore> = {
   redis: async (url, options) =>
     (await import('../stores/redis/store/index.js')).redisStore({ url, ...ANY_SERVER, ...options }),
@@ -66,7 +66,6 @@ const ALIASES: Readonly<Record<string, string>> = {
   etcds: 'etcd',
 };
 
-/** The store options that `--url` sets. */
 const ADDRESS_OPTIONS = ['url', 'connection', 'filename', 'hosts', 'connectionString'];
 
 export const storeFromUrl = (url: string, options: object): Promise<LockStore> => fromUrl(STORES, url, options);
@@ -74,7 +73,6 @@ export const storeFromUrl = (url: string, options: object): Promise<LockStore> =
 export const recordsFromUrl = (url: string, options: object): Promise<RecordStore> =>
   fromUrl(RECORD_STORES, url, options);
 
-/** @throws LockOptionsError when there is no store for the URL's protocol, or `options` would replace the URL */
 async function fromUrl<Store>(factories: Factories<Store>, url: string, options: object): Promise<Store> {
   const protocol = /^([a-z+]+):/i.exec(url)?.[1]?.toLowerCase() ?? '';
   const create = factories[ALIASES[protocol] ?? protocol];

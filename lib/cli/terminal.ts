@@ -9,7 +9,7 @@ import type { LockService } from '../lock.service.js';
 import { printable } from '../utils/printable.js';
 import { withoutSecrets } from '../utils/show.js';
 
-/** Prints one line or several. A line break inside one is escaped, because it comes from a key or another input. */
+/** Escapes a line break inside a line, because it comes from a key or another input. */
 export function print(lines: string | readonly string[], status = 0): number {
   console.log([lines].flat().map(printable).join('\n'));
   return status;
@@ -26,7 +26,7 @@ export function aligned(table: readonly (readonly string[])[]): string[] {
   );
 }
 
-/** Serializes tokens as strings, because JSON numbers cannot represent them exactly, and maps and sets as arrays. */
+/** Serializes tokens as strings, because JSON numbers cannot represent them exactly. */
 export function json(value: object): string[] {
   const convert = (_: string, each: unknown): unknown => {
     if (each instanceof Map || each instanceof Set) return [...each];
@@ -35,7 +35,7 @@ export function json(value: object): string[] {
   return JSON.stringify(value, convert, 2).split('\n');
 }
 
-/** Reads a line from stdin. Returns `undefined` if stdin closes first. */
+/** Returns `undefined` if stdin closes first. */
 export async function prompt(question: string): Promise<string | undefined> {
   const questions = createInterface({ input: process.stdin, output: process.stdout });
   try {
@@ -58,11 +58,7 @@ export function nothingFound({ runtime }: LockService, result: string): string[]
 /** Quotes an argument, which may be an address that lacks its `--url`. */
 export const quoted = (argument: string): string => `"${withoutSecrets(argument)}"`;
 
-/**
- * Explains why a command has found nothing for a pattern. No command expands one, because it could hit too much.
- *
- * @throws LockKeyError
- */
+/** No command expands a pattern, because it could match too much. */
 export function refusePattern(command: string, key: string, advice: string): void {
   if (isPattern(key))
     throw new LockKeyError(`Nothing has the key ${quoted(key)}, and ${command} takes no pattern. ${advice}`);

@@ -5,7 +5,7 @@ export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown>
   return Symbol.asyncIterator in (Object(value) as object);
 }
 
-/** Returns an iterable whose source is created, and runs every step, in the async context of `resource`. */
+/** Creates and runs an iterable in the async context of `resource`. */
 export function boundTo(resource: AsyncResource, source: () => AsyncIterable<unknown>): AsyncIterable<unknown> {
   const iterator = resource.runInAsyncScope(() => source()[Symbol.asyncIterator]());
   return {
@@ -17,11 +17,7 @@ export function boundTo(resource: AsyncResource, source: () => AsyncIterable<unk
   };
 }
 
-/**
- * Returns an iterable that ends as soon as `signal` aborts, without waiting for the next value of its source.
- *
- * @param onLateError receives an error of the source after that
- */
+/** Ends an iterable as soon as `signal` aborts, without waiting for its next value. */
 export function endingWith(
   signal: AbortSignal,
   source: AsyncIterable<unknown>,

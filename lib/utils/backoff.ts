@@ -1,14 +1,9 @@
-/** The range of an exponential backoff, in ms. */
 interface BackoffRange {
   readonly initial: number;
   readonly max: number;
 }
 
-/**
- * Returns the delay in ms before the next attempt. It doubles with each retry up to `max`, and has {@link jitter}.
- *
- * @param retries the number of earlier delays since the last success
- */
+/** Returns an exponential delay with {@link jitter}, in ms. */
 export function backoff(retries: number, { initial, max }: BackoffRange): number {
   return jitter(Math.min(initial * 2 ** retries, max));
 }

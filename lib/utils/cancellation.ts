@@ -5,12 +5,11 @@ const aborts = new SharedListener<AbortSignal>((signal, listener) => {
   return () => signal.removeEventListener('abort', listener);
 });
 
-/** Registers a callback for the signal's abort, and returns a function that removes it. */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   return aborts.add(signal, callback);
 }
 
-/** Settles like `promise`, or rejects with the signal's reason if it aborts first. A later outcome is ignored. */
+/** Settles like `promise`, or rejects with the signal's reason if it aborts first. */
 export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason as Error);

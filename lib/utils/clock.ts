@@ -2,17 +2,13 @@ import { inBackground } from './async-context.js';
 import { onAbort } from './cancellation.js';
 
 export interface Timer {
-  /** Cancels the timer. Has no effect after it has fired. */
   cancel(): void;
 }
 
-/** The time source of the engine and the memory store. All values are in milliseconds. */
+/** A monotonic clock. All values are in milliseconds. */
 export interface Clock {
-  /**
-   * Returns the milliseconds since an arbitrary origin. It is monotonic: changes to the wall clock do not affect it.
-   */
   now(): number;
-  /** Runs `callback` once, `delay` ms from now. The timer keeps the process alive only with `keepAlive`. */
+  /** The timer keeps the process alive only with `keepAlive`. */
   after(delay: number, callback: () => void, keepAlive?: boolean): Timer;
 }
 
@@ -44,19 +40,13 @@ class SystemTimer implements Timer {
   }
 }
 
-/**
- * The monotonic clock of the process. Its timers run in the background context, whereas an awaited sleep keeps that of
- * its caller.
- */
+/** Timers run in the background context, whereas an awaited sleep keeps that of its caller. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delay, callback, keepAlive = false) => inBackground(() => new SystemTimer(delay, callback, keepAlive)),
 };
 
-/**
- * Resolves after `delay` ms on `clock`, or as soon as `until` aborts. It keeps the process alive unless `keepAlive` is
- * `false`.
- */
+/** Resolves after `delay` ms, or as soon as `until` aborts. */
 export function sleep(
   clock: Clock,
   delay: number,
@@ -74,10 +64,7 @@ export function sleep(
   });
 }
 
-/**
- * Keeps the process alive until `promise` settles. Stores unref their timers, so Node could otherwise exit during
- * start-up or shutdown.
- */
+/** Stores unref their timers, so Node could otherwise exit during start-up or shutdown. */
 export async function keepAliveUntil<T>(promise: Promise<T>): Promise<T> {
   const timer = setTimeout(() => undefined, MAX_TIMEOUT_MS);
   try {

@@ -1,5 +1,5 @@
-// A caller handles the errors of a result, such as a stream, as soon as it receives it. While we wait in between, for
-// example for a release, such an error would find no listener, and end the process.
+// A caller handles the errors of a result, such as a stream, once it receives it. An error during the release before
+// that would find no listener, and end the process.
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers';
 import { types } from 'node:util';
@@ -13,10 +13,8 @@ const ignore = (): void => undefined;
 
 /**
  * Keeps the errors of `result` and its properties from ending the process, until the code that awaits `wait` has
- * resumed. A listener that is added until then receives the earlier `'error'` events of its `EventEmitter`. A promise
- * keeps its rejection, and is only marked as handled.
- *
- * @returns `wait`
+ * resumed. A listener that is added until then receives the earlier `'error'` events. A promise is only marked as
+ * handled.
  */
 export function deferErrors<Wait extends Promise<unknown> | undefined>(result: unknown, wait: Wait): Wait {
   if (wait === undefined) return wait;
@@ -28,7 +26,7 @@ export function deferErrors<Wait extends Promise<unknown> | undefined>(result: u
   return wait;
 }
 
-/** Returns a value and the objects in its properties, breadth first. It calls no getter and no trap of a Proxy. */
+/** Walks breadth first, and calls no getter and no trap of a Proxy. */
 function objectsIn(root: unknown): object[] {
   if (!isInspectable(root)) return [];
   const depths = new Map([[root, 0]]);
@@ -55,7 +53,6 @@ const base = EventEmitter.prototype;
 
 interface ErrorEvent {
   readonly args: unknown[];
-  /** The listeners of the application that have received it. */
   readonly notified: Set<unknown>;
 }
 

@@ -9,23 +9,19 @@ export interface Due {
 
 const MIN_DELAY_MS = 1;
 
-/**
- * A binary heap ordered by due time, with one timer for all items. Items know their index, so removal needs no search.
- */
+/** A binary heap ordered by due time, with one timer. Items know their index, so removal needs no search. */
 export class DueQueue<T extends Due> {
   /** The root is at index 1. */
   readonly #items: (T | undefined)[] = [undefined];
   #timer: Timer | undefined;
-  /** The due time that the timer was set for. */
   #timerDueAt = Infinity;
 
-  /** @param onDue called when items may be due; it removes them with {@link takeDue} */
+  /** `onDue` removes the items that are due, with {@link takeDue}. */
   constructor(
     private readonly clock: Clock,
     private readonly onDue: (now: number) => void,
   ) {}
 
-  /** Removes and yields up to `limit` items that are due, earliest first. */
   *takeDue(now: number, limit: number): Generator<T> {
     for (let taken = 0; taken < limit; taken += 1) {
       const first = this.#items[1];
@@ -35,7 +31,6 @@ export class DueQueue<T extends Due> {
     }
   }
 
-  /** Adds or reschedules an item. `Infinity` removes it. */
   set(item: T, dueAt: number): void {
     item.dueAt = dueAt;
     if (dueAt === Infinity) {
@@ -60,7 +55,7 @@ export class DueQueue<T extends Due> {
     this.#down(last);
   }
 
-  /** Only ever moves the timer to an earlier time, so that a stream of new items cannot postpone it. */
+  /** Never moves the timer to a later time, so that new items cannot postpone it. */
   #setTimer(): void {
     const first = this.#items[1];
     if (first === undefined || first.dueAt >= this.#timerDueAt) return;

@@ -1,4 +1,4 @@
-/** The links of a {@link Fifo} item. An item can be in only one queue at a time. */
+/** An item can be in only one {@link Fifo} at a time. */
 export interface Queued<T> {
   before?: T | undefined;
   behind?: T | undefined;
@@ -39,7 +39,6 @@ export class Fifo<T extends Queued<T>> {
     this.#length += 1;
   }
 
-  /** Removes the item, and returns whether it was queued. */
   remove(item: T): boolean {
     if (!this.#has(item)) return false;
     if (item.before === undefined) this.#head = item.behind;
@@ -71,7 +70,7 @@ const OLDEST_EVERY = 10;
 export class Backlog<T extends Queued<T>> extends Fifo<T> {
   #turns = 0;
 
-  /** Returns the request to serve: the newest, and now and then the oldest, so that none starves. */
+  /** Returns the newest request, and occasionally the oldest, so that none starves. */
   next(): T | undefined {
     this.#turns += 1;
     return this.#turns % OLDEST_EVERY === 0 ? this.head : this.tail;

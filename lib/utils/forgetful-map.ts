@@ -1,7 +1,4 @@
-/**
- * A map for what may be forgotten, such as a cache. It empties itself when it is full, which costs no bookkeeping.
- * Only `set()` applies the limit: `getOrInsert()` bypasses it.
- */
+/** A cache that empties itself when full, which needs no bookkeeping. `getOrInsert()` bypasses the limit. */
 export class ForgetfulMap<K, V> extends Map<K, V> {
   constructor(private readonly limit: number) {
     super();

@@ -1,11 +1,10 @@
-/** Splits `items` into chunks of at most `size`, in order. */
 export function chunksOf<T>(items: readonly T[], size: number): T[][] {
   const chunks: T[][] = [];
   for (let from = 0; from < items.length; from += size) chunks.push(items.slice(from, from + size));
   return chunks;
 }
 
-/** Runs `work` concurrently on chunks of at most `size` items, and returns the results in item order. */
+/** Runs `work` concurrently on chunks, and returns the results in item order. */
 export async function inChunks<T, R>(
   items: readonly T[],
   size: number,
@@ -14,7 +13,7 @@ export async function inChunks<T, R>(
   return (await Promise.all(chunksOf(items, size).map((chunk) => work(chunk)))).flat();
 }
 
-/** Runs `work` concurrently on each group of items, and returns the results in item order. */
+/** Like {@link inChunks}, for groups. */
 export async function inGroups<T, R>(
   items: readonly T[],
   groupOf: (item: T) => unknown,

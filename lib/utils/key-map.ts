@@ -1,14 +1,13 @@
-/** A small map is not rebuilt for fewer empty entries than this. */
 const MIN_EMPTY_ENTRIES = 256;
 
 /**
- * A `Map` for entries that last only as long as a call. It empties an entry instead of deleting it, and is rebuilt when
- * most entries are empty. That avoids two costs of `Map.prototype.delete()` in V8:
+ * A `Map` for short-lived entries. It empties an entry instead of deleting it, and is rebuilt when most are empty. That
+ * avoids two costs of `delete()` in V8:
  *
- * - Deletions make V8 replace the hash table, and the old tables of a long-lived map keep their values until a major
- *   garbage collection. Under load, each minor collection then copies finished calls, and takes 20 ms instead of 1.
- * - A deleted entry stays in its bucket until the table is replaced, so a key that comes and goes among thousands of
- *   others gets slower each time.
+ * - V8 replaces the hash table, and the old tables keep their values until a major garbage collection. Under load, each
+ *   minor collection then takes 20 ms instead of 1.
+ * - A deleted entry stays in its bucket until the table is replaced, so a key that comes and goes gets slower each
+ *   time.
  */
 export class KeyMap<V extends object> {
   #entries = new Map<string, V | undefined>();
@@ -36,14 +35,12 @@ export class KeyMap<V extends object> {
     this.#entries.clear();
   }
 
-  /** Returns a copy of the entries, in no particular order. */
   entries(): [string, V][] {
     const entries: [string, V][] = [];
     for (const [key, value] of this.#entries) if (value !== undefined) entries.push([key, value]);
     return entries;
   }
 
-  /** Returns a copy of the values, in no particular order. */
   values(): V[] {
     return this.entries().map(([, value]) => value);
   }

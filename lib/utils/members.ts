@@ -2,10 +2,10 @@
 
 export type Members = Readonly<Record<string, unknown>>;
 
-/** Whether a value can have members. An instance of Knex is a function. */
+/** Includes functions, because a Knex instance is one. */
 export const hasMembers = (value: unknown): value is Members => Object(value) === value;
 
-/** A Proxy can fail on any access, as those of nestjs-cls do outside a request. Such a value belongs to no library. */
+/** A Proxy can throw on any access, as those of nestjs-cls do outside a request. */
 export function unlessItThrows<T>(read: () => T): T | undefined {
   try {
     return read();
@@ -29,7 +29,7 @@ export function call(value: Members, method: string, ...args: unknown[]): unknow
   return Reflect.apply(value[method] as () => unknown, value, args);
 }
 
-/** Returns the prototype of a class, if that itself declares the members. */
+/** Returns the prototype of a class that itself declares the members. */
 export function prototypeWith(type: unknown, ...names: readonly string[]): object | undefined {
   const prototype = Object((Object(type) as Members)['prototype']) as object;
   return names.every((name) => Object.hasOwn(prototype, name)) ? prototype : undefined;

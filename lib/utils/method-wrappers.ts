@@ -1,4 +1,4 @@
-// Wraps methods of one object, and leaves its class as it is.
+// Wraps the methods of one object, without changing its class.
 import { types } from 'node:util';
 import { fieldOf, hasMembers } from './members.js';
 
@@ -10,7 +10,7 @@ type Method = (...args: Args) => unknown;
 
 const wrappers = new WeakSet<object>();
 
-/** Leaves out the methods that are missing, or already wrapped. */
+/** Skips the methods that are missing, or already wrapped. */
 export function wrap(target: unknown, names: readonly string[], around: Around): void {
   if (!hasMembers(target)) return;
   for (const name of names) {
@@ -44,7 +44,7 @@ export function derive(
   });
 }
 
-/** Returns the arguments with their callback wrapped. The Proxy keeps its name, which nestjs-cls logs. */
+/** Wraps the callback among the arguments. The Proxy keeps its name, which nestjs-cls logs. */
 export function withCallback(args: Args, around: (callback: () => unknown, given: Args) => unknown): Args {
   const apply = (callback: Method, self: unknown, given: Args) =>
     around(() => Reflect.apply(callback, self, given), given);

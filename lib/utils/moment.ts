@@ -1,4 +1,4 @@
 let latest = 0;
 
-/** Returns a number that is larger than all earlier ones. Unlike the time, it orders any two events of the process. */
+/** Returns an increasing number which, unlike the time, orders any two events of the process. */
 export const nextMoment = (): number => (latest += 1);

@@ -13,7 +13,7 @@ export function typeOf(object: object): string {
   return tag === '[object Object]' ? 'Object' : tag.slice('[object '.length, -1);
 }
 
-/** Whether a value is one of `Temporal`, or of a polyfill. Its text shows all of its content. */
+/** Whether a value is a `Temporal` object, possibly of a polyfill. */
 export function isTemporal(value: unknown): value is { toString(): string; toInstant?(): { toString(): string } } {
   return typeof value === 'object' && value !== null && typeOf(value).startsWith('Temporal.');
 }
@@ -22,13 +22,12 @@ export function isTemporalDuration(value: unknown): value is Temporal.Duration {
   return isTemporal(value) && typeOf(value) === 'Temporal.Duration';
 }
 
-/** Returns the bytes of a Buffer, a typed array or an ArrayBuffer, and `undefined` for any other value. */
 export function bytesOf(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   return types.isArrayBuffer(value) ? new Uint8Array(value) : undefined;
 }
 
-/** Describes a value that is not plain data, such as `'an instance of Order'`. Does not examine its members. */
+/** Describes a value that is not plain data, without examining its members. */
 export function describeNonData(value: unknown): string | undefined {
   if (typeof value === 'function' || typeof value === 'symbol') return `a ${typeof value}`;
   if (typeof value !== 'object' || value === null) return undefined;
@@ -44,25 +43,21 @@ export function describeNonData(value: unknown): string | undefined {
   return BUILT_IN.test(type) && typeOf(value) !== 'Object' ? undefined : `an instance of ${type}`;
 }
 
-/** A part of a value that is not plain data. */
 interface NonData {
   readonly path: string;
-  /** Such as `'an instance of Order'`. */
   readonly kind: string;
 }
 
-/** An object whose members are being visited. */
 interface Level {
   readonly members: Readonly<Record<string, unknown>>;
-  /** Those of an array are listed only after its elements, because that is slow, and the walk may end before. */
+  /** An array's names are listed only after its elements, because that is slow. */
   names: readonly string[] | undefined;
   visited: number;
 }
 
 /**
- * Measures a value, until it finds a part that is not plain data, or the size exceeds `maxSize`. The size is in bytes:
- * that of the binary data, and of the other values and the property names as UTF-8. The members of an object are
- * visited once, however often it is referenced.
+ * Measures a value in bytes, with text and property names as UTF-8. Stops at a part that is not plain data, or above
+ * `maxSize`. A shared object's members count once.
  */
 export function examine(root: unknown, path: string, maxSize = Infinity): { size: number; nonData?: NonData } {
   const seen = new Set<object>();
@@ -103,8 +98,6 @@ function ownSizeOf(value: unknown): number {
   return isContainer ? (bytesOf(value)?.length ?? 0) : Buffer.byteLength(String(value));
 }
 
-/** Returns the first part of `value` that is not plain data. */
 export const findNonData = (value: unknown, path: string): NonData | undefined => examine(value, path).nonData;
 
-/** Returns the size of plain data, as {@link examine} counts it. */
 export const sizeOf = (data: unknown): number => examine(data, '').size;

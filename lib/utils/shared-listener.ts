@@ -1,12 +1,11 @@
 type Unsubscribe = () => void;
 
-/** Lets any number of callbacks share one listener of a target: Node warns of a leak above ten listeners. */
+/** Lets callbacks share one listener of a target, because Node warns of a leak above ten listeners. */
 export class SharedListener<T extends object> {
   readonly #byTarget = new WeakMap<T, { readonly callbacks: Set<() => void>; readonly unsubscribe: Unsubscribe }>();
 
   constructor(private readonly subscribe: (target: T, listener: () => void) => Unsubscribe) {}
 
-  /** @returns a function that removes the callback, and the listener with the last one */
   add(target: T, callback: () => void): Unsubscribe {
     const { callbacks, unsubscribe } = this.#byTarget.get(target) ?? this.#listen(target);
     callbacks.add(callback);

@@ -1,11 +1,10 @@
-/** The longest string that is shown in full. It fits a path, a URL or a template, whose mistake may be at its end. */
+/** Fits a path, a URL or a template, whose mistake may be at its end. */
 const MAX_LENGTH = 500;
-/** How many characters of a longer string are shown. */
 const TRUNCATED_LENGTH = 40;
 
 /**
- * Formats a value for an error message, as it would appear in source code. Removes what may be a password, and
- * shows only the start of a long string, which a client may have sent.
+ * Formats a value for an error message. Removes what may be a password, and truncates a long string, which a client may
+ * have sent.
  */
 export function show(value: unknown): string {
   if (typeof value === 'string') return `'${truncated(withoutSecrets(value))}'`;
@@ -17,17 +16,16 @@ export function show(value: unknown): string {
   return String(value);
 }
 
-/** Like {@link show}, for a key or a template. Unless it has a URL, its `@` and `=` are ordinary text. */
+/** Like {@link show}, for a key or a template, whose `@` and `=` are ordinary text outside a URL. */
 export function showKey(key: unknown): string {
   return typeof key === 'string' && !key.includes('://') ? `'${truncated(key)}'` : show(key);
 }
 
-/** Like {@link show}, where an object is expected. A string there is often an address, or a password alone. */
+/** Like {@link show}, where an object is expected. A string there is often an address or a password. */
 export function showKind(value: unknown): string {
   return typeof value === 'string' ? 'a string' : show(value);
 }
 
-/** Returns the name of a built-in type, or else that of the object's class. */
 function typeNameOf(value: object): string {
   const tag = Object.prototype.toString.call(value).slice(8, -1);
   const { constructor } = (Reflect.getPrototypeOf(value) ?? {}) as { constructor?: { name: unknown } };
@@ -40,10 +38,8 @@ function truncated(text: string): string {
 }
 
 /**
- * Removes what may be a password from text that may be an address. Whatever the format, a password stands before an
- * `@`, or after the `=` or `":` of a parameter, and it can contain each of these. So only the protocol is kept, and
- * what is between the last `@` and the first parameter.
- *
+ * Removes what may be a password from an address. A password precedes an `@`, or follows a parameter's `=` or `":`, and
+ * can contain each of these. So only the protocol is kept, and the text between the last `@` and the first parameter.
  * The text may come from a request, so each search takes linear time.
  */
 export function withoutSecrets(text: string): string {

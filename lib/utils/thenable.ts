@@ -1,4 +1,4 @@
-/** Whether `await` would wait for the value. Unlike `instanceof Promise`, this holds for any realm and library. */
+/** Unlike `instanceof Promise`, this holds for any realm and library. */
 export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function';
 }

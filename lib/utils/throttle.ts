@@ -8,19 +8,13 @@ interface QueuedRequest extends Queued<QueuedRequest> {
 }
 
 interface ThrottleOptions {
-  /**
-   * Whether queued requests are sent in the order of their calls, until a caller gives up. Otherwise the newest goes
-   * first, as a {@link Backlog} needs under overload. Default: `false`.
-   */
+  /** Whether queued requests are sent in call order, until a caller gives up. Otherwise, see {@link Backlog}. */
   readonly isOrdered?: boolean;
 }
 
 const clients = new WeakMap<AbortSignal, () => boolean>();
 
-/**
- * Declares that a signal belongs to the call of a client. That client can leave without an abort of the signal, because
- * its work must still be done.
- */
+/** Ties a signal to a client, which can leave without aborting it, because its work must still be done. */
 export function attachClient(signal: AbortSignal, hasLeft: () => boolean): void {
   clients.set(signal, hasLeft);
 }
@@ -30,8 +24,8 @@ export const hasClient = (signal: AbortSignal | undefined): boolean => signal !=
 const hasGivenUp = (signal: AbortSignal): boolean => signal.aborted || clients.get(signal)?.() === true;
 
 /**
- * Limits the requests in flight. A request that was passed to a client cannot be recalled: on a slow server, it delays
- * renewals and later calls, and needs a clean-up. One that is queued here is dropped when its caller leaves.
+ * Limits the requests in flight. A sent request cannot be recalled: on a slow server, it delays renewals and needs a
+ * clean-up. A queued one is dropped when its caller leaves.
  */
 export class Throttle {
   readonly #queue = new Backlog<QueuedRequest>();
@@ -45,9 +39,8 @@ export class Throttle {
   ) {}
 
   /**
-   * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
-   *
-   * @param weight how much of the limit it takes. It may exceed what is left, so that no request is too large
+   * Runs `request` when there is room, unless `signal` aborts or a request in flight fails. `weight` may exceed the
+   * remaining room, so that no request is too large.
    */
   async run<T>(signal: AbortSignal | undefined, request: () => Promise<T>, weight = 1): Promise<T> {
     if (this.#inFlight < this.limit) this.#inFlight += weight;

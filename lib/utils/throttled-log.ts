@@ -1,13 +1,7 @@
-/**
- * The minimum time between two log lines of one kind. An outage fails every call and renewal, which would flood the
- * log.
- */
+/** An outage fails every call and renewal, which would flood the log. */
 const LOG_INTERVAL_MS = 10_000;
 
-/**
- * Logs at most one line of each kind per interval, with the number of lines suppressed since the previous one. Kinds
- * are never evicted, so there must be few.
- */
+/** Logs at most one line of each kind per interval. Kinds are never evicted, so there must be few. */
 export function throttledLog(write: (line: string) => void): (kind: string, line: () => string) => void {
   const history = new Map<string, { readonly since: number; suppressed: number }>();
   return (kind, line) => {

@@ -16,7 +16,6 @@ export class WaitGroup {
     while (this.#count === 0 && this.#waiters.length > 0) this.#waiters.pop()?.();
   }
 
-  /** Resolves when no operation is in progress. */
   async idle(): Promise<void> {
     while (this.#count > 0) await new Promise<void>((resolve) => this.#waiters.push(resolve));
   }

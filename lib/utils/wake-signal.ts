@@ -1,8 +1,6 @@
 import { systemClock, type Clock } from './clock.js';
 
-/**
- * An interruptible sleep for one sleeper. A notification that arrives while it is awake ends its next sleep at once.
- */
+/** An interruptible sleep for one sleeper. A notification while it is awake ends its next sleep at once. */
 export class WakeSignal {
   readonly #clock: Clock;
   readonly #keepAlive: boolean;
@@ -10,7 +8,6 @@ export class WakeSignal {
   #failure: { readonly reason: unknown } | undefined;
   #wake: (() => void) | undefined;
 
-  /** With `keepAlive`, a sleep keeps the process alive. */
   constructor({
     clock = systemClock,
     keepAlive = false,
@@ -28,7 +25,6 @@ export class WakeSignal {
     this.#wake?.();
   }
 
-  /** Discards a pending notification. */
   reset(): void {
     this.#notified = false;
   }
@@ -39,7 +35,6 @@ export class WakeSignal {
     this.#wake?.();
   }
 
-  /** Resolves when notified, or after `delay` ms. Rejects when `signal` aborts, and after {@link fail}. */
   async sleep(delay: number, signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted();
     if (!this.#notified && !this.#failure) await this.#untilWoken(delay, signal);

@@ -11,25 +11,18 @@ import { outageReporter, type ReportOutage } from '../../idempotency/records/out
 import { startupLog } from '../../nest/event-reporting.js';
 import { unknownFormat } from '../../utils/serialization/deserialize.js';
 
-/** The part of `IdempotencyStorage` from `@nestjs/idempotency` that this package uses. */
+/** The part of `IdempotencyStorage` that this package uses. */
 interface RecordSourceRegistry {
   /** The real method would not match `RecordStore`: its `response` is typed, and ours is `unknown`. */
   registerSource(source: object): void;
 }
 
 /**
- * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up,
- * with retries for up to 30 s, and closes it at shutdown.
- *
- * Keys can have any length: one above 2,048 characters is stored as its start and its SHA-256.
+ * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up, with
+ * retries for up to 30 s, and closes it at shutdown. Keys can have any length.
  *
  * @param storage the class `IdempotencyStorage` of `@nestjs/idempotency`
- * @experimental It is tested against the store contract of `@nestjs/idempotency`, not against the package, and can
- *   change in any release.
- * @example
- * ```ts
- * providers: [provideIdempotencyStore(IdempotencyStorage, redisRecords({ url: 'redis://localhost:6379' }))]
- * ```
+ * @experimental It is tested against that package's store contract only, and can change in any release.
  */
 export function provideIdempotencyStore(
   storage: Type<RecordSourceRegistry>,
@@ -54,7 +47,6 @@ export function provideIdempotencyStore(
   };
 }
 
-/** Adapts the keys: `@nestjs/idempotency` may pass any string. */
 function withAnyKey(records: RecordStore): RecordStore {
   return {
     ...records,
@@ -66,8 +58,8 @@ function withAnyKey(records: RecordStore): RecordStore {
 }
 
 /**
- * Returns the key itself, or its start and its hash if it is too long or has no UTF-8 form. Such a name is longer than
- * any key that names its own record, so the two kinds cannot collide.
+ * Hashes a key that is too long or has no UTF-8 form. Such a name is longer than any unhashed key, so the two cannot
+ * collide.
  */
 function recordName(key: string): string {
   if (key.length <= MAX_KEY_LENGTH && key.isWellFormed()) return key;
@@ -75,10 +67,7 @@ function recordName(key: string): string {
   return start + hash('sha256', Buffer.from(key, 'utf16le'));
 }
 
-/**
- * Adapts a repeated `acquire()` by the same owner: a `RecordStore` grants it, but `@nestjs/idempotency` expects
- * `in-flight`.
- */
+/** A `RecordStore` grants a repeated `acquire()` by the same owner, but `@nestjs/idempotency` expects `in-flight`. */
 function nonReentrant(records: RecordStore, reportOutage: ReportOutage): RecordStore {
   const requested = new Set<string>();
   const acquire: RecordStore['acquire'] = async (key, ...rest) => {

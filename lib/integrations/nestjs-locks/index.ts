@@ -4,27 +4,19 @@ import { checkStore, NestjsLockStore } from './nestjs-lock-store.js';
 
 export type { NestjsLockResult, NestjsLockStore } from './nestjs-lock-store.js';
 
-/** The part of `LocksStorage` from `@nestjs/locks` that this package uses. */
+/** The part of `LocksStorage` that this package uses. */
 interface LockSourceRegistry {
   registerSource(source: NestjsLockStore): void;
 }
 
 /**
- * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up, with retries
- * for up to 30 s, and closes it at shutdown.
- *
- * Closing releases no lease. On etcd, the lock of a stopped process expires after 1 to 1.5 times its `ttl`, and after
- * two seconds at the earliest.
+ * Creates a provider that registers a lock store with `@nestjs/locks`. It opens the store at start-up, with retries for
+ * up to 30 s, and closes it at shutdown, which releases no lease. On etcd, the lock of a stopped process expires after
+ * 1 to 1.5 times its `ttl`, and at least two seconds.
  *
  * @param storage the class `LocksStorage` of `@nestjs/locks`
- * @param store a store with per-lock ttls and fencing tokens: Redis, etcd, PostgreSQL, MySQL, MongoDB, SQLite or memory
- * @throws LockOptionsError when the store lacks either
- * @experimental It is tested against the store contract of `@nestjs/locks`, not against the package, and can change in
- *   any release.
- * @example
- * ```ts
- * providers: [provideLockStore(LocksStorage, redisStore({ url: 'redis://localhost:6379' }))]
- * ```
+ * @throws LockOptionsError if the store lacks per-lock ttls or fencing tokens, as ZooKeeper and Redlock do
+ * @experimental It is tested against that package's store contract only, and can change in any release.
  */
 export function provideLockStore(
   storage: Type<LockSourceRegistry>,
@@ -46,8 +38,7 @@ export function provideLockStore(
 /**
  * Adapts a store to `@nestjs/locks` for manual registration: `storage.registerSource(lockStoreOf(store))`.
  *
- * @experimental It is tested against the store contract of `@nestjs/locks`, not against the package, and can change in
- *   any release.
+ * @experimental It can change in any release.
  */
 export function lockStoreOf(store: LockStore): NestjsLockStore {
   return new NestjsLockStore(store);

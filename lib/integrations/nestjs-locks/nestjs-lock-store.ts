@@ -22,12 +22,12 @@ const isTtl = rules.count(1, Infinity, ' (ms)');
 
 /** Allows for the time between extending a lock and reading its remaining validity. */
 const EXTEND_TOLERANCE_MS = 50;
-/** With this factor, a session that was last kept alive half a ttl ago still has a full ttl left. */
+/** A session that was kept alive half a ttl ago then still has a full ttl left. */
 const SESSION_TTL_FACTOR = 1.5;
 
 /**
- * Adapts etcd to callers that renew each lock themselves. A lock expires after its ttl on this process's clock. If the
- * process dies or disconnects, the lock expires with its session, after 1 to 1.5 times the ttl.
+ * Adapts etcd to callers that renew each lock themselves. A lock expires after its ttl on this process's clock, or with
+ * its session if the process dies.
  */
 class LongerSessions implements LockStore {
   readonly name: string;
@@ -81,7 +81,7 @@ export class NestjsLockStore {
 
   async acquire(key: string, owner: string, ttl: number): Promise<NestjsLockResult> {
     const request = { key: checkText(key, 'acquire()'), ttl: isTtl(ttl, 'ttl', 'acquire()') };
-    // `@nestjs/locks` wakes its waiters when it sends a release. One that overtook it would return to its backoff.
+    // `@nestjs/locks` wakes its waiters when it sends a release. A waiter that overtook the release would back off.
     await this.releases.get(key);
     try {
       const hold = await this.engine.acquire(this.engine.backend(NAME, 'acquire()'), {
@@ -90,7 +90,7 @@ export class NestjsLockStore {
       });
       const id = idOf(key, owner);
       this.holds.set(id, hold);
-      // The caller may never release an expired lock, so remove the entry when it is lost.
+      // The caller may never release an expired lock.
       hold.signal.addEventListener('abort', () => this.forget(id, hold), { once: true });
       return { acquired: true, fencingToken: Number(hold.lease.storeHold.fence) };
     } catch (error) {
@@ -127,10 +127,7 @@ export class NestjsLockStore {
     return release;
   }
 
-  /**
-   * Closes the store. Leases that are still held expire by themselves: `@nestjs/locks` keeps them at shutdown to cover
-   * clock skew.
-   */
+  /** Closes the store. Held leases are left to expire, because `@nestjs/locks` keeps them to cover clock skew. */
   async close(): Promise<void> {
     for (const { lease } of this.holds.values()) lease.lose('its store was closed');
     await this.engine.close(0);
@@ -146,14 +143,13 @@ export class NestjsLockStore {
   }
 }
 
-/** The length prefix makes the ID unambiguous: ('ab', 'c') and ('a', 'bc') differ. */
+/** The length prefix makes the ID unambiguous. */
 function idOf(key: string, owner: string): string {
   return `${key.length}:${key}${owner}`;
 }
 
 const hasSessions = (store: LockStore): boolean => store.name === 'etcd';
 
-/** @throws LockOptionsError if the store has no leases or no fencing tokens */
 export function checkStore(given: LockStore): LockStore {
   const store = rules.store(given, 'the store', 'lockStoreOf()');
   const { expiry, fencing } = store.guarantees;

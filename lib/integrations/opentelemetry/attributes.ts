@@ -1,7 +1,7 @@
 import type { Attributes } from '@opentelemetry/api';
 import type { LockTelemetrySource, TracedLock } from '../../core/engine/reporting/lock-telemetry.js';
 
-/** The attribute names of metrics and spans. Keys are never exported: they may be private and have high cardinality. */
+/** Keys are never exported, because they may be private and have high cardinality. */
 export const ATTRIBUTE = {
   store: 'distributed_lock.store',
   backend: 'distributed_lock.backend',
@@ -13,7 +13,6 @@ export const ATTRIBUTE = {
   duplicateReason: 'distributed_lock.duplicate.reason',
 } as const;
 
-/** Returns the attributes common to all metrics and spans of a lock. */
 export type Describe = (lock: TracedLock) => Attributes;
 
 export function describeLocks({ stores }: Pick<LockTelemetrySource, 'stores'>): Describe {

@@ -8,7 +8,6 @@ import type { IdempotencyTelemetrySource } from '../../core/engine/reporting/loc
 import { ATTRIBUTE, describeLocks } from './attributes.js';
 import type { LockMetric } from './lock-metrics.js';
 
-/** Every metric of idempotent calls. They are experimental. */
 export const IDEMPOTENCY_METRICS = {
   'distributed_lock.idempotency.calls': {
     kind: 'counter',
@@ -24,7 +23,6 @@ export const IDEMPOTENCY_METRICS = {
   },
 } satisfies Record<string, LockMetric>;
 
-/** Records counters from idempotency events. */
 export function meterIdempotency(source: IdempotencyTelemetrySource, meter: Meter): void {
   const counter = (name: keyof typeof IDEMPOTENCY_METRICS): Counter =>
     meter.createCounter(name, IDEMPOTENCY_METRICS[name]);
@@ -33,7 +31,6 @@ export function meterIdempotency(source: IdempotencyTelemetrySource, meter: Mete
   const describeStore = describeLocks(source);
   const initialized = new Set<string>();
 
-  /** Returns the attributes of an event. The first one of an operation starts its counters of failures at zero. */
   const describe = ({ store, operation }: IdempotencyEventSubject): Attributes => {
     const attributes = describeStore({ store, template: undefined });
     if (operation !== undefined) attributes[ATTRIBUTE.operation] = operation;

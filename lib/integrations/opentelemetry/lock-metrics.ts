@@ -11,12 +11,11 @@ import { ATTRIBUTE, type Describe } from './attributes.js';
 /** The definition of an instrument, used both to create it and to check the documentation. */
 export interface LockMetric {
   readonly kind: 'counter' | 'histogram' | 'up-down counter';
-  /** The UCUM unit. Counted things are in braces, such as `{lock}`. */
+  /** The UCUM unit. */
   readonly unit: string;
   readonly description: string;
   /** Attributes beyond store, backend and template. */
   readonly attributes?: readonly string[];
-  /** The advised bucket boundaries. An SDK view overrides them. */
   readonly buckets?: readonly number[];
 }
 
@@ -34,7 +33,6 @@ const durationsOf = (buckets: readonly number[], description: string): LockMetri
 const counterOf = (unit: string, description: string): LockMetric => ({ kind: 'counter', unit, description });
 const levelOf = (unit: string, description: string): LockMetric => ({ kind: 'up-down counter', unit, description });
 
-/** Every metric of locks. */
 export const LOCK_METRICS = {
   'distributed_lock.wait.duration': durationsOf(
     WAIT_BUCKETS,
@@ -82,7 +80,6 @@ const COUNTED = [
 ] as const;
 const FAILURES = ['contended', 'unavailable', 'lost', 'renewal_failures', 'release_failures'] as const;
 
-/** Records counters and histograms from lock events. */
 export function meterEvents(source: LockTelemetrySource, meter: Meter, describe: Describe): void {
   const counter = (name: LockMetricName): Counter => meter.createCounter(name, LOCK_METRICS[name]);
   const histogram = (name: LockMetricName): Histogram => {
@@ -98,7 +95,7 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
 
   const failures = FAILURES.map((name) => counter(`distributed_lock.${name}`));
   const initialized = new Set<string>();
-  // Prometheus sees no increase in a series that first appears with the value 1, so an alert would miss that failure.
+  // Prometheus sees no increase in a series that first appears with the value 1.
   const initializeFailures = ({ store, template }: TracedLock, attributes: Attributes): void => {
     const series = `${store}\n${template}`;
     if (initialized.has(series)) return;
@@ -124,7 +121,7 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   source.on('lost', (event) => {
     const attributes = describe(event);
     lost.add(1, attributes);
-    // A loss that is detected at release was already recorded by the `released` event.
+    // The `released` event has already recorded a loss that is detected at release.
     if (!event.atRelease) record(holds, event.held, attributes, 'lost');
   });
   const jobCalls = counter('distributed_lock.job.calls');
@@ -141,10 +138,7 @@ export function meterEvents(source: LockTelemetrySource, meter: Meter, describe:
   }
 }
 
-/**
- * Wraps `inner` to count held locks and waiting calls. It uses traces because, unlike events, every trace that starts
- * also ends.
- */
+/** Counts held locks and waiting calls from traces because, unlike events, every trace that starts also ends. */
 export function levelTracer(inner: LockTracer | undefined, meter: Meter, describe: Describe): LockTracer {
   const level = (name: LockMetricName): UpDownCounter => meter.createUpDownCounter(name, LOCK_METRICS[name]);
   const held = level('distributed_lock.held');

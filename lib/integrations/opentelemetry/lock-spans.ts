@@ -3,7 +3,6 @@ import type { HoldTrace, LockTracer, TracedLock, WaitTrace } from '../../core/en
 import { codeOf, isLockError, LockErrorCode } from '../../core/errors/index.js';
 import { ATTRIBUTE, type Describe } from './attributes.js';
 
-/** The type of `@opentelemetry/api`, an optional peer that is imported on first use. */
 export type OpenTelemetryApi = typeof import('@opentelemetry/api');
 
 /** Creates one span for a call's wait and one for its hold. Both are children of the caller's active span. */
@@ -37,7 +36,6 @@ export class LockSpans implements LockTracer {
     const span = this.tracer.startSpan(name, { attributes }, parent);
     let outcome = 'released';
     return {
-      // Spans that the callback creates become children of the hold span.
       run: (body) => context.with(trace.setSpan(context.active(), span), body),
       lost: (reason) => {
         outcome = 'lost';
@@ -62,21 +60,15 @@ export class LockSpans implements LockTracer {
   }
 }
 
-/** How a wait ended, for a span. */
 interface Failure {
-  /** `refused` means that the wait was aborted or withdrawn, or that the application is shutting down. */
+  /** `refused`: the wait was aborted or withdrawn, or the application is shutting down. */
   readonly outcome: 'contended' | 'unavailable' | 'refused';
-  /** The error to record on the span, if the outcome counts as one. */
   readonly error?: { readonly name: string; readonly code: string; readonly message: string };
 }
 
-/**
- * Reduces the error of a wait to its type and the code of its cause. The message is dropped because it may contain the
- * key.
- */
+/** Drops the error's message, because it may contain the key. */
 export function failureOf(reason: unknown): Failure {
-  // Contention is normal, as when another instance runs a cron job. If it fails the call, the caller's span records
-  // that.
+  // Contention is normal. If it fails the call, the caller's span records that.
   if (isLockError(reason, LockErrorCode.Contended)) return { outcome: 'contended' };
   if (!isLockError(reason, LockErrorCode.Unavailable)) return { outcome: 'refused' };
   const cause = codeOf(reason.cause);

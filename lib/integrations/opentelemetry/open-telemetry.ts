@@ -7,28 +7,23 @@ import { meterIdempotency } from './idempotency-metrics.js';
 import { levelTracer, meterEvents } from './lock-metrics.js';
 import { LockSpans, type OpenTelemetryApi } from './lock-spans.js';
 
-/** The options of {@link openTelemetry}. Providers are typed structurally, so no OpenTelemetry types are required. */
+/** The options of {@link openTelemetry}. */
 export interface OpenTelemetryOptions {
   /**
    * Whether to create spans for waits and holds, such as `lock.wait order:<orderId>`. Default `true`.
    *
-   * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or `refused` for any other end, such as a
-   * cancellation or a shutdown. An outage sets `error.type` to `LOCK_UNAVAILABLE`, and puts the code of its cause, such
-   * as `ECONNREFUSED`, into the message of the status.
+   * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or else `refused`, and that of `lock.hold` is
+   * `released` or `lost`. An outage or a loss sets `error.type` to `LOCK_UNAVAILABLE` or `LOCK_LOST`.
    *
-   * `lock.hold` lasts until the store confirms the release or the lock is lost. Its outcome is `released` or `lost`. A
-   * loss sets `error.type` to `LOCK_LOST`, and adds the event `lock.lost` with the reason. The span is the parent of
-   * those that the locked code creates, except under a lock from `acquire()`.
-   *
-   * The requests of a waiting call belong to the caller's trace, so call `campaign()` outside any span.
+   * The hold of `acquire()` is not the parent of later spans. The requests of a waiting call belong to the caller's
+   * trace, so call `campaign()` outside any span.
    */
   readonly spans?: boolean;
   /**
    * Whether to record metrics. Default `true`.
    *
    * The outcome of a wait is `acquired`, `contended` or `unavailable`, and that of a hold is `released` or `lost`. The
-   * outcome of an idempotent call is the name of its event. The counters of failures start at zero when a process first
-   * acquires a lock of a template, or first reports a call of an operation.
+   * counters of failures start at zero with the first lock of a template, or the first call of an operation.
    */
   readonly metrics?: boolean;
   /** The tracer provider. Default: the global provider. */
@@ -63,11 +58,9 @@ const installed = optionalPackage(
 );
 
 /**
- * Enables metrics and spans for all locks: `LockModule.forRoot({ telemetry: openTelemetry() })`. They contain the key
- * template, such as `order:<orderId>`, never the key. Start the SDK before the application, because the meter provider
- * is resolved at start-up: `node --import ./telemetry.js dist/main.js`.
- *
- * The same value enables the counters of `IdempotencyModule`, which are experimental. That module has no spans.
+ * Enables metrics and spans: `LockModule.forRoot({ telemetry: openTelemetry() })`. They contain the key template, never
+ * the key. Start the SDK before the application, because the meter provider is resolved at start-up. In
+ * `IdempotencyModule`, it enables experimental counters, but no spans.
  *
  * @throws LockOptionsError when an option is invalid, or at start-up when `@opentelemetry/api` is not installed
  */

@@ -10,10 +10,7 @@ import { show } from '../../utils/show.js';
 export interface LockHealthOptions {
   /** The name of the store to check. Default: all stores. */
   readonly store?: string;
-  /**
-   * The time that each store has to respond, at least 1 ms. Default 1 s. It does not follow the store's
-   * `commandTimeout`, so raise both together.
-   */
+  /** The time that each store has to respond. Raise it together with the store's `commandTimeout`. Default 1 s. */
   readonly timeout?: Duration;
 }
 
@@ -23,10 +20,7 @@ export interface LockStoreHealth {
   readonly backend: string;
   /** The duration of the check in milliseconds. */
   readonly responseTime: number;
-  /**
-   * The error code if the store is down, such as `ECONNREFUSED` or `TIMEOUT`; `UNAVAILABLE` if there is none. Details
-   * are logged.
-   */
+  /** The error code if the store is down, such as `ECONNREFUSED`, `TIMEOUT` or `UNAVAILABLE`. */
   readonly reason?: string;
 }
 
@@ -45,13 +39,9 @@ const RULES = {
 } satisfies RulesFor<LockHealthOptions>;
 type PingResult = 'ok' | 'timeout' | { readonly error: unknown };
 
-/** The key that the check inspects. It is never locked. */
 const KEY = 'nestjs-distributed-lock:health';
 
-/**
- * A health indicator for `@nestjs/terminus`: `health.check([() => locks.pingCheck('locks')])` makes a round trip to
- * each store.
- */
+/** A health indicator for `@nestjs/terminus` that reads from each lock store. */
 @Injectable()
 export class LockHealthIndicator {
   private readonly down = new Set<string>();
@@ -61,14 +51,12 @@ export class LockHealthIndicator {
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
   /**
-   * Checks one store, or all stores concurrently. A store that is down is reported in the result, except with Terminus
-   * 10, which expects a `HealthCheckError` to be thrown.
-   *
-   * The check acquires no lock, and only reads from the lock stores. It stays `up` when a store refuses writes, as a
-   * full Redis does, and when the record store of `IdempotencyModule` is down.
+   * Checks one store, or all stores concurrently. It only reads from the lock stores, so it stays `up` when one refuses
+   * writes, as a full Redis does, or when the record store is down. With Terminus 10, a failed check throws a
+   * `HealthCheckError`.
    *
    * @param key the name of the result in the health report
-   * @throws LockOptionsError for an unknown option, or for an unknown store while locking is enabled
+   * @throws LockOptionsError for an unknown option or store
    */
   async pingCheck<Key extends string>(key: Key, options: LockHealthOptions = {}): Promise<Record<Key, LockHealth>> {
     const { store: name, timeout } = readOptions(SHAPE, RULES, options);
@@ -115,7 +103,6 @@ export class LockHealthIndicator {
   }
 }
 
-/** Returns the message of the underlying client error. */
 function reasonOf(error: unknown): string {
   const { cause = error } = error as { cause?: unknown };
   return detailOf(cause);
@@ -128,10 +115,7 @@ function ping(request: () => Promise<unknown>, timeout: number): Promise<PingRes
   );
 }
 
-/**
- * Returns the error to throw for a failed check with Terminus 10, which treats any returned result as healthy. Returns
- * `undefined` for later versions, which respond to a thrown error with 500.
- */
+/** Terminus 10 treats any returned result as healthy. Later versions respond to a thrown error with 500. */
 export function failureForTerminus10(terminus: object, key: string, result: object): Error | undefined {
   if (!('HealthCheckError' in terminus) || 'HealthIndicatorService' in terminus) return undefined;
   const { HealthCheckError } = terminus as { HealthCheckError: new (message: string, causes: object) => Error };

@@ -8,14 +8,10 @@ const READABLE_VERSIONS: readonly unknown[] = [VERSION, 16];
 const MAX_COPIED_SLICE = 12;
 const MAX_ARRAY_LENGTH = 2 ** 32 - 1;
 
-/**
- * Reads what `serialize()` has written, or `v8.serialize()` in release 0.1.0.
- *
- * @throws if the bytes are damaged, or have another format
- */
+/** Reads the output of `serialize()`, or of `v8.serialize()` in release 0.1.0. */
 export function deserialize(bytes: Buffer): unknown {
   try {
-    // What 0.1.0 has written on Bun has the format of that runtime, which only it can read.
+    // On Bun, 0.1.0 wrote a format that only Bun can read.
     return bytes[0] === HEADER ? new Reader(bytes).read() : deserializeNative(bytes);
   } catch {
     throw unknownFormat();
@@ -30,7 +26,7 @@ class Reader {
   /** Starts after the header and the version. */
   #offset = 2;
   readonly #objects: object[] = [];
-  /** The bytes as a string. A slice of it is much faster than a call into the runtime. */
+  /** Slicing this string is much faster than a call into the runtime. */
   readonly #characters: string;
 
   constructor(private readonly bytes: Buffer) {
@@ -132,7 +128,7 @@ class Reader {
     return object;
   }
 
-  /** Reads the end of an object's members, if that comes next. It repeats their number. */
+  /** Reads the end tag and the member count, if they come next. */
   #ends(end: number, count: number): boolean {
     if (this.bytes[this.#offset] !== end) return false;
     this.#offset += 1;
@@ -140,7 +136,7 @@ class Reader {
     return true;
   }
 
-  /** Reads a string or an index. The text of any other value could be far longer than its bytes. */
+  /** Accepts only a string or an index, because any other value's text could be far longer than its bytes. */
   #text(): string {
     const value = this.#value();
     if (typeof value !== 'string' && typeof value !== 'number') throw unknownFormat();
@@ -203,7 +199,6 @@ class Reader {
     return this.bytes[this.#skip(1)] ?? 0;
   }
 
-  /** Returns the offset of the next `size` bytes, and advances past them. */
   #skip(size: number): number {
     const start = this.#offset;
     this.#offset += size;

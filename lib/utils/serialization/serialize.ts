@@ -5,11 +5,7 @@ import { HEADER, REGEXP_FLAGS, Tag, VERSION, VIEW_TYPES } from './wire-format.js
 const SHORT_STRING = 32;
 const NOT_LATIN1 = /[\u0100-\uffff]/;
 
-/**
- * Converts plain data to bytes that `deserialize()` reads on any runtime.
- *
- * @throws if the data has a function or a symbol, or is nested too deeply
- */
+/** Converts plain data to bytes that `deserialize()` reads on any runtime. */
 export function serialize(data: unknown): Buffer {
   return new Writer().write(data);
 }
@@ -101,7 +97,7 @@ class Writer {
     this.#bytes.write(text, start, size, isLatin1 ? 'latin1' : 'utf16le');
   }
 
-  /** Writes nothing, and returns `false`, if the text has other characters. */
+  /** Writes nothing, and returns `false`, unless the text is Latin-1. */
   #shortLatin1(text: string): boolean {
     const start = this.#reserve(2 + text.length);
     const bytes = this.#bytes;

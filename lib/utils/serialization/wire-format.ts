@@ -1,13 +1,11 @@
-// Records hold plain data in version 15 of V8's wire format (`value-serializer.cc`), with the binary views that Node's
-// `v8.serialize()` adds to it. That function is not used, because its output depends on the runtime: a newer V8 writes
-// a version that older ones refuse, and Bun has another format.
+// Version 15 of V8's wire format (`value-serializer.cc`), with the binary views that Node adds. `v8.serialize()` is not
+// used, because a newer V8 writes a version that older ones refuse, and Bun has another format.
 
 export const HEADER = 0xff;
 export const VERSION = 15;
 
 const code = (character: string): number => character.charCodeAt(0);
 
-/** The byte that begins a value, or that ends the members of an object. */
 export const Tag = {
   Padding: 0,
   Undefined: code('_'),
