@@ -7,7 +7,7 @@ export class SharedListener<T extends object> {
   constructor(private readonly subscribe: (target: T, listener: () => void) => Unsubscribe) {}
 
   add(target: T, callback: () => void): Unsubscribe {
-    const { callbacks, unsubscribe } = this.#byTarget.get(target) ?? this.#listen(target);
+    const { callbacks, unsubscribe } = this.#byTarget.getOrInsertComputed(target, () => this.#listen(target));
     callbacks.add(callback);
     return () => {
       if (!callbacks.delete(callback) || callbacks.size > 0) return;
@@ -22,8 +22,6 @@ export class SharedListener<T extends object> {
       // A callback may remove other callbacks.
       for (const callback of [...callbacks]) if (callbacks.has(callback)) callback();
     });
-    const shared = { callbacks, unsubscribe };
-    this.#byTarget.set(target, shared);
-    return shared;
+    return { callbacks, unsubscribe };
   }
 }

@@ -8,10 +8,7 @@ export class WakeSignal {
   #failure: { readonly reason: unknown } | undefined;
   #wake: (() => void) | undefined;
 
-  constructor({
-    clock = systemClock,
-    keepAlive = false,
-  }: { readonly clock?: Clock; readonly keepAlive?: boolean } = {}) {
+  constructor({ clock = systemClock, keepAlive = false }: { clock?: Clock; keepAlive?: boolean } = {}) {
     this.#clock = clock;
     this.#keepAlive = keepAlive;
   }

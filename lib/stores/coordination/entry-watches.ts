@@ -36,17 +36,16 @@ export class EntryWatches {
 
   #watchOf(key: string, entry: string, seen: bigint | undefined): Watch {
     const id = JSON.stringify([key, entry]);
-    const known = this.#byId.get(id);
-    if (known) return known;
-    const notify = (): void => {
-      watch.hasFired = true;
-      for (const listener of watch.listeners) listener();
-    };
-    // Deferred, so that the watch exists before it can fire.
-    const started = Promise.resolve().then(() => this.start(key, entry, notify, seen));
-    const watch: Watch = { id, listeners: new Set(), started, hasFired: false };
-    this.#byId.set(id, watch);
-    return watch;
+    return this.#byId.getOrInsertComputed(id, () => {
+      const notify = (): void => {
+        watch.hasFired = true;
+        for (const listener of watch.listeners) listener();
+      };
+      // Deferred, so that the watch exists before it can fire.
+      const started = Promise.resolve().then(() => this.start(key, entry, notify, seen));
+      const watch: Watch = { id, listeners: new Set(), started, hasFired: false };
+      return watch;
+    });
   }
 
   #leave(watch: Watch, listener: Listener): void {

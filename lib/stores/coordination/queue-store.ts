@@ -187,41 +187,29 @@ export class QueueStore<S extends LiveSession, C = unknown> implements GuardingL
     return [session, await this.#lifecycle.get().enter(session, request)];
   }
 
-  async #wait(
-    request: AcquireRequest,
-    session: S,
-    entry: Entry,
-    start: QueuePosition & { kind: 'behind' },
-  ): Promise<QueuePosition> {
+  async #wait(request: AcquireRequest, session: S, entry: Entry, position: QueuePosition): Promise<QueuePosition> {
     const wakeSignal = new WakeSignal();
     const notify = (): void => wakeSignal.notify();
     const stopListening = session.onEnd(notify);
     this.#wakeSignals.add(wakeSignal);
-    const watches = this.#watchesOf(session);
+    const watches = this.#watches.getOrInsertComputed(
+      session,
+      () => new EntryWatches((...target) => this.#lifecycle.get().watch(session, ...target)),
+    );
     try {
-      for (
-        let position: QueuePosition = start;
-        ;
-        position = await this.#lifecycle.get().poll(session, request, entry)
-      ) {
-        if (position.kind !== 'behind') return position;
+      while (position.kind === 'behind') {
         if (!session.alive) return { kind: 'gone' };
         request.onStatus({ kind: 'contended', holder: position.holder });
         await watches.set(notify, request.key, position.ahead, position.seen);
         await wakeSignal.sleep(jitter(this.settings.pollInterval), request.signal);
+        position = await this.#lifecycle.get().poll(session, request, entry);
       }
+      return position;
     } finally {
       watches.clear(notify);
       stopListening();
       this.#wakeSignals.delete(wakeSignal);
     }
-  }
-
-  #watchesOf(session: S): EntryWatches {
-    return this.#watches.getOrInsertComputed(
-      session,
-      () => new EntryWatches((...target) => this.#lifecycle.get().watch(session, ...target)),
-    );
   }
 
   #release(hold: EntryHold): Promise<boolean> {

@@ -148,12 +148,8 @@ export class EtcdEntries {
    * Removes an entry and ends its epoch, so that etcd refuses an enter request that is still in flight. An epoch that
    * has ended is left alone, because each change makes all live requests start over.
    */
-  async #removeWithPending({
-    session,
-    name,
-    entry,
-    epoch,
-  }: EtcdEntryState): Promise<Omit<TimedReply<boolean>, 'start'>> {
+  async #removeWithPending(state: EtcdEntryState): Promise<Omit<TimedReply<boolean>, 'start'>> {
+    const { session, name, entry, epoch } = state;
     const { marker, lease } = session;
     // Deletes by name, because a delayed request may have recreated the entry.
     const removal = [get(name), get(marker), remove(name)];

@@ -186,15 +186,13 @@ export class EtcdSession extends LiveSession {
    * compaction.
    */
   add(owner: string, key: string, names: EtcdNames): EtcdEntryState {
-    const known = this.states.get(owner);
-    if (known) return known;
-    let number = 0;
-    let name = names.entry(key, this.lease, this.#generation, number);
-    while (this.#names.has(name)) name = names.entry(key, this.lease, this.#generation, ++number);
-    const state = new EtcdEntryState(this, owner, name);
-    this.#names.add(name);
-    this.states.set(owner, state);
-    return state;
+    return this.states.getOrInsertComputed(owner, () => {
+      let number = 0;
+      let name = names.entry(key, this.lease, this.#generation, number);
+      while (this.#names.has(name)) name = names.entry(key, this.lease, this.#generation, ++number);
+      this.#names.add(name);
+      return new EtcdEntryState(this, owner, name);
+    });
   }
 
   /** Forgets an entry that is gone and cannot be recreated. */

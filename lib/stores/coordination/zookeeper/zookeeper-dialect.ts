@@ -198,13 +198,8 @@ async function inspect(requests: ZookeeperRequests, parent: string): Promise<Sto
     const nodes = await Promise.all(entries.map(({ name }) => unlessGone(requests.data(`${parent}/${name}`))));
     const holders = nodes.flatMap((node, index): StoreHolder[] => {
       if (!node) return [];
-      return [
-        {
-          owner: entries[index]?.owner,
-          label: parseEntryValue(node.data).label,
-          fence: node.stat.czxid.readBigInt64BE(),
-        },
-      ];
+      const { label } = parseEntryValue(node.data);
+      return [{ owner: entries[index]?.owner, label, fence: node.stat.czxid.readBigInt64BE() }];
     });
     const [first] = holders;
     const waiters = queue.length - entries.length;

@@ -17,7 +17,7 @@ export class ZookeeperWatches {
 
   /** Reads a node, and calls `notify` once when it changes or is deleted. */
   async read(path: string, notify: () => void): Promise<{ readonly stop: () => void; readonly node: NodeData }> {
-    const watch = this.#watches.get(path) ?? this.#add(path);
+    const watch = this.#watches.getOrInsertComputed(path, () => this.#create(path));
     watch.listeners.add(notify);
     const stop = (): void => void watch.listeners.delete(notify);
     try {
@@ -35,7 +35,7 @@ export class ZookeeperWatches {
     for (const { watcher } of [...this.#watches.values()]) watcher();
   }
 
-  #add(path: string): Watch {
+  #create(path: string): Watch {
     const watch: Watch = {
       listeners: new Set(),
       watcher: () => {
@@ -43,7 +43,6 @@ export class ZookeeperWatches {
         for (const notify of watch.listeners) notify();
       },
     };
-    this.#watches.set(path, watch);
     return watch;
   }
 
