@@ -70,17 +70,8 @@ function durableRow(job: string, { state, attempt, tick, instance, lastSuccess, 
   };
 }
 
-function cellsOf({
-  job,
-  lastTick,
-  instance,
-  state,
-  attempt,
-  pausedAt,
-  lastSuccess,
-  backlogSince,
-  backlogExpired,
-}: JobRow): string[] {
+function cellsOf(row: JobRow): string[] {
+  const { job, lastTick, instance, state, attempt, pausedAt, lastSuccess, backlogSince, backlogExpired } = row;
   const cells = [job, lastTick ?? '-', instance ?? '-'];
   if (state === undefined) return cells;
   const outcome = (pausedAt ? 'paused, ' : '') + (attempt ? `${state} (attempt ${attempt})` : state);

@@ -30,8 +30,7 @@ async function main(args: string[]): Promise<number> {
 }
 
 function packageVersion(): string {
-  const manifest = createRequire(import.meta.url)('nestjs-distributed-lock/package.json') as { version: string };
-  return manifest.version;
+  return (createRequire(import.meta.url)('nestjs-distributed-lock/package.json') as { version: string }).version;
 }
 
 function printSchema(name: string, options: object): number {

@@ -117,14 +117,10 @@ export class OperatedJob {
 
 export async function listJobs(
   runtime: LockRuntime,
-  {
-    prefix,
-    limit,
-    ...options
-  }: { readonly prefix: string; readonly limit: number; readonly store?: string | undefined },
+  { prefix, limit, store }: { readonly prefix: string; readonly limit: number; readonly store?: string | undefined },
 ): Promise<JobStatus[]> {
   const statuses: JobStatus[] = [];
-  for (const backend of backendsOf(runtime, options.store ? { store: options.store } : undefined, 'listJobs()')) {
+  for (const backend of backendsOf(runtime, store ? { store } : undefined, 'listJobs()')) {
     const found = await runtime.engine.admin.list(backend, { prefix: CONTROL_PREFIX + prefix, limit });
     const jobs = found.map(({ key }) => new OperatedJob(runtime, backend, key.slice(CONTROL_PREFIX.length)));
     while (jobs.length > 0)

@@ -66,13 +66,7 @@ export async function recordPlainRun(
 }
 
 /** Extends the claim of a plain instance for as long as its tick could be caught up on. */
-function keepClaim(
-  { runtime }: JobContext,
-  backend: Backend,
-  job: ClaimedJob,
-  tick: Tick,
-  catchUp: number,
-): Promise<void> {
+function keepClaim(context: JobContext, backend: Backend, job: ClaimedJob, tick: Tick, catchUp: number): Promise<void> {
   const ttl = catchUp + claimTtl(tick, job.onOneInstance, tick.time);
-  return runtime.engine.claims.mark(backend, claimKey(job.key, tick), { isExtended: true }, ttl);
+  return context.runtime.engine.claims.mark(backend, claimKey(job.key, tick), { isExtended: true }, ttl);
 }

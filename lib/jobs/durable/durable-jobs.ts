@@ -54,12 +54,8 @@ export class DurableJobs implements DurableContext {
   /** The watch repeats the request without its tick, so that it stays within the request's horizon. */
   onControl({ id, backend, request }: DurableProgress<unknown>, control: Control | undefined): void {
     const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined }, control?.paused);
-    this.controlWatch.set(
-      backend,
-      id,
-      request.horizon,
-      needsAttention(control) && !request.isStopped() ? look : undefined,
-    );
+    const isWatched = needsAttention(control) && !request.isStopped();
+    this.controlWatch.set(backend, id, request.horizon, isWatched ? look : undefined);
   }
 
   async #look(backend: Backend, request: DurableRequest<unknown>, pausedSince: number | undefined): Promise<void> {

@@ -73,14 +73,8 @@ export class WaitingTicks {
     const { timetable, horizon } = request;
     while ((this.#fired[0] ?? Infinity) <= cursor.tick) this.#fired.shift();
     for (const unclaimed: number[] = []; ;) {
-      const step = nextStep(cursor, {
-        job,
-        timetable,
-        now: context.wallClock(),
-        horizon,
-        fired: this.#fired,
-        unclaimed,
-      });
+      const now = context.wallClock();
+      const step = nextStep(cursor, { job, timetable, now, horizon, fired: this.#fired, unclaimed });
       if (step.action !== 'start') return step;
       const time = step.cursor.tick;
       if (!this.#hasCatchUp && this.#fired.includes(time)) return step;
