@@ -2,13 +2,15 @@ import { inBackground } from './async-context.js';
 import { onAbort } from './cancellation.js';
 
 export interface Timer {
+  /** Cancels the timer. Has no effect after it has fired. */
   cancel(): void;
 }
 
 /** A monotonic clock. All values are in milliseconds. */
 export interface Clock {
+  /** Returns the time since an arbitrary origin. */
   now(): number;
-  /** The timer keeps the process alive only with `keepAlive`. */
+  /** Runs `callback` once after `delay`. The timer keeps the process alive only with `keepAlive`. */
   after(delay: number, callback: () => void, keepAlive?: boolean): Timer;
 }
 
