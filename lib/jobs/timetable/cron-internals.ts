@@ -94,7 +94,7 @@ function search(job: Pick<CronJobLike, 'cronTime'>, time: number, kind: keyof ty
   if (schedule === undefined) {
     throw optionError(
       'CronJob',
-      'the scheduled time cannot be read from this version of cron, so the job was not run. Use a tested version (3 or 4)',
+      'the scheduled time cannot be read from this version of cron, so the job was not run. Use a tested version (3 to 5)',
     );
   }
   if (typeof schedule.source !== 'string') return schedule.source.toMillis();

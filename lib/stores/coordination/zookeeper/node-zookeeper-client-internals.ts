@@ -4,7 +4,7 @@ import { LockOptionsError } from '../../../core/errors/index.js';
 import { hasMethod } from '../../../core/options/index.js';
 import type { RawClient, Stat } from './zookeeper-driver.js';
 
-const TESTED_VERSION = '1.1.3';
+const TESTED_VERSION = '1.2.1';
 
 /** The members of {@link ConnectionManager} that exist before the first connection. */
 const FIELDS = ['state', 'chrootPath', 'pendingBuffer', 'pendingQueue', 'connectTimeoutHandler'];
